@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 from ....common.errors import PermissionDenied
 from ...mounts.canonical import resolve_by_route
 from ..policy.paths import specificity
@@ -43,3 +46,16 @@ def authorize_as(req: CoreRequest, path: str) -> None:
     sudo = route is not None and route.sudo
     if decision.control is not None and (factors := decision.control.unsatisfied_factors(request.approved, sudo=sudo)):
         raise NeedsApproval(req.caller, factors, decision.control.ttl)
+
+
+def allows_parameters(req: CoreRequest, data: Mapping[str, Any]) -> bool:
+    """Return whether the caller's policies would allow this request with the parameters ``data`` instead of its own.
+
+    A control group does not depend on the parameters, so the request's approval also covers these.
+    """
+    request = req.logical_request
+    resolved = resolve_by_route(routing_of(req).router, req.op, request.path)
+    acl_path = routing_of(req).acl_path(req.caller, resolved.path)
+    return req.permissions.decide(
+        req.op, acl_path, resolved.route, names=resolved.names, data=data, wrap_ttl=request.wrap_ttl
+    ).allowed

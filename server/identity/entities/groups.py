@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from ....common.clock import rfc3339
-from ....common.errors import InvalidRequest, MultipleErrors, existing
+from ....common.errors import InvalidRequest, MultipleErrors, PermissionDenied, existing
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.leniency import vault_would_reject
 from ....framework.toolkit.intact_reads import IntactView
 from ....framework.vault_types import metadata_problem
 from ....framework.wire import ANY_CASE
+from ...access.requests.handler_checks import allows_parameters
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
@@ -30,6 +31,8 @@ from ..mfa.requirements import Requirements
 from ..store.records import EXTERNAL, INTERNAL, Group, display_policies, new_id
 from ..store.store import IdentityStore
 
+_MEMBER_CHANGES: Final = frozenset({"add_member_entity_ids", "remove_member_entity_ids"})
+
 
 class GroupParams(Params):
     id: Annotated[str, Field("ID of the group to update.")] = ""
@@ -47,6 +50,12 @@ class GroupParams(Params):
         Field("Policies that apply to the members' tokens, in addition to the token policies.", names_policy="acl"),
     ] = ()
     member_entity_ids: Annotated[tuple[str, ...], Field("IDs of the member entities.")] = ()
+    add_member_entity_ids: Annotated[
+        tuple[str, ...], Field("IDs of entities to add to an existing group, which keeps its other members.")
+    ] = ()
+    remove_member_entity_ids: Annotated[
+        tuple[str, ...], Field("IDs of entities to remove from an existing group, which keeps its other members.")
+    ] = ()
     member_group_ids: Annotated[
         tuple[str, ...], Field("IDs of the member groups, whose members inherit this group's policies.")
     ] = ()
@@ -59,7 +68,12 @@ class GroupRoutes(RouteGroup):
 
     @update("group", "group/id/{id}", "group/name/{name:some}", restricts=True, checks_absence=True)
     async def write_group(self, req: CoreRequest, p: GroupParams) -> dict[str, Any] | None:
-        """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
+        """Create a group, or update the one with the given ID or name. Omitted parameters keep their values.
+
+        To change some members without overwriting a concurrent change, use add_member_entity_ids and
+        remove_member_entity_ids, which Vault lacks. The caller's policies must also allow the resulting
+        member_entity_ids. The response then has the group's ID and name.
+        """
         groups, view, now = self.identity.groups, self.identity.view(req), self.clock.time()
         old = await find_update_target(req, view, groups, p, "invalid group ID")
         check_name(p.name, old)
@@ -72,8 +86,11 @@ class GroupRoutes(RouteGroup):
             group = await self._set_member_groups(req, group, tuple(sorted(set(p.member_group_ids))))
         if "member_entity_ids" in p.given and kind == INTERNAL:  # logins determine the members of external groups
             await self._set_member_entities(req, group, set(p.member_entity_ids))
+        if changes_members := bool(p.given & _MEMBER_CHANGES):
+            await self._set_member_entities(req, group, await self._changed_members(req, p, old))
         await self.requirements.save_group(req, group, old)
-        return None if old is not None else {"id": group.id, "name": group.name}
+        # A server that ignores these parameters returns no data, which is how a client can tell.
+        return None if old is not None and not changes_members else {"id": group.id, "name": group.name}
 
     @read("group/id/{id}", "group/name/{name:some}")
     async def read_group(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
@@ -125,6 +142,28 @@ class GroupRoutes(RouteGroup):
         effect. This reads every entity or group, so it is outside the transaction, which any login would abort.
         """
         return IntactView(self.identity.area.committed)
+
+    async def _changed_members(self, req: CoreRequest, p: GroupParams, group: Group | None) -> set[str]:
+        """Return the member entities after the request's additions and removals.
+
+        Raises InvalidRequest or PermissionDenied.
+        """
+        vault_would_reject("add_member_entity_ids and remove_member_entity_ids have no effect")
+        if group is None:
+            raise InvalidRequest("the group does not exist")
+        if group.type == EXTERNAL:
+            raise InvalidRequest("member entities can't be set manually for external groups")
+        if "member_entity_ids" in p.given:
+            raise InvalidRequest("member_entity_ids cannot be combined with adding or removing members")
+        added, removed = set(p.add_member_entity_ids), set(p.remove_member_entity_ids)
+        if added & removed:
+            raise InvalidRequest("an entity cannot be both added and removed")
+        members = added.union(await self.identity.groups.members(self.identity.view(req), group.id)) - removed
+        # A rule that restricts member_entity_ids does not name the other two parameters, and must still apply.
+        others = {name: value for name, value in req.data.items() if name not in _MEMBER_CHANGES}
+        if not allows_parameters(req, others | {"member_entity_ids": sorted(members)}):
+            raise PermissionDenied("permission denied: your policies do not allow the resulting member_entity_ids")
+        return members
 
     async def _set_member_entities(self, req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
         """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
-from caveau.common.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.damaging import forget
 
 
@@ -19,6 +21,50 @@ async def test_members_are_added_and_removed(server):
     assert (await server.read(f"entity/id/{two}"))["direct_group_ids"] == [group]
     stored = await server.read(f"group/id/{group}")
     assert (stored["metadata"], stored["modify_index"]) == ({"a": "b"}, 3)
+
+
+async def test_concurrent_changes_of_members_all_take_effect(server):
+    stays, leaves, *new = [await server.entity(f"user-{number}") for number in range(6)]
+    await server.group("ops", member_entity_ids=[stays, leaves])
+    await asyncio.gather(
+        server.write("group/name/ops", remove_member_entity_ids=[leaves]),
+        *(server.write("group/name/ops", add_member_entity_ids=[id_]) for id_ in new),
+    )
+    assert (await server.read("group/name/ops"))["member_entity_ids"] == sorted([stays, *new])
+
+
+async def test_an_invalid_change_of_members_is_rejected(server):
+    ann = await server.entity("ann")
+    await server.group("ops")
+    await server.group("ldap", type="external")
+    for name, others, message in (
+        ("typo", {}, "does not exist"),
+        ("ldap", {}, "external groups"),
+        ("ops", {"member_entity_ids": []}, "cannot be combined"),
+        ("ops", {"remove_member_entity_ids": [ann]}, "both added and removed"),
+    ):
+        with pytest.raises(InvalidRequest, match=message):
+            await server.write(f"group/name/{name}", add_member_entity_ids=[ann], **others)
+    assert (await server.read(f"entity/id/{ann}"))["group_ids"] == []
+
+
+@pytest.mark.parametrize(
+    "constraint",
+    [
+        'denied_parameters = { member_entity_ids = ["EVE"] }',
+        'allowed_parameters = { member_entity_ids = ["ANN"], "*" = [] }',
+    ],
+)
+async def test_a_rule_for_the_list_of_members_also_limits_additions(server, constraint):
+    ann, eve = await server.entity("ann"), await server.entity("eve")
+    await server.group("ops")
+    constraint = constraint.replace("ANN", ann).replace("EVE", eve)
+    await server.policy("lead", f'path "identity/group/name/ops" {{ capabilities = ["update"]\n{constraint} }}')
+    token = await server.token(["lead"])
+    with pytest.raises(PermissionDenied, match="resulting member_entity_ids"):
+        await server.call("update", "identity/group/name/OPS", {"add_member_entity_ids": [eve]}, token)
+    await server.call("update", "identity/group/name/ops", {"add_member_entity_ids": [ann]}, token)
+    assert (await server.read("group/name/ops"))["member_entity_ids"] == [ann]
 
 
 async def test_nested_groups(server):
