@@ -33,7 +33,7 @@ class InvalidRequest(CaveauError):
 
 
 class NotSet(InvalidRequest):
-    """A setting is missing that could also come from the environment, perhaps only on the server."""
+    """A setting is missing that could come from a variable or a file, which may exist only on the server."""
 
 
 class InvalidCredentials(InvalidRequest):

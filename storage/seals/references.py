@@ -6,7 +6,7 @@ import logging
 import os
 from pathlib import Path
 
-from ...common.errors import InvalidRequest
+from ...common.errors import InvalidRequest, NotSet
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.wire import strip_pasted
 
@@ -14,7 +14,7 @@ _log = logging.getLogger(__name__)
 
 
 def read_reference(setting: str, source: str) -> bytes | None:
-    """Return what ``source`` refers to, or None if it is a literal. Raises InvalidRequest, naming ``setting``."""
+    """Return what ``source`` refers to, or None if it is a literal. Raises NotSet, naming ``setting``."""
     try:
         match source.partition("://"):
             case "env", "://", name:
@@ -25,13 +25,13 @@ def read_reference(setting: str, source: str) -> bytes | None:
                 return Path(path).read_bytes()
     except KeyError as error:
         if source.startswith("credential://"):
-            raise InvalidRequest(
+            raise NotSet(
                 f"{setting}: CREDENTIALS_DIRECTORY is not in the environment. To use the credentials of the system "
                 "service, run the command as root with -config=/etc/caveau/caveau.hcl"
             ) from None
-        raise InvalidRequest(f"{setting}: {error.args[0]} is not in the environment") from None
+        raise NotSet(f"{setting}: {error.args[0]} is not in the environment") from None
     except OSError as error:
-        raise InvalidRequest(f"{setting}: {error.filename or source}: {error.strerror}") from None
+        raise NotSet(f"{setting}: {error.filename or source}: {error.strerror}") from None
     return None
 
 

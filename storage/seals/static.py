@@ -14,7 +14,7 @@ from typing import ClassVar, Self
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...common.errors import InvalidRequest
+from ...common.errors import InvalidRequest, NotSet
 from ...common.text import decode_file_text
 from ...framework.formats import base64text
 from . import WrongSealKey
@@ -136,8 +136,8 @@ def _read_key(setting: str, source: str) -> bytes:
     advice = _KEY_FILE_ADVICE if source.startswith("file://") else ""
     try:
         content = read_reference(setting, source)
-    except InvalidRequest as error:
-        raise InvalidRequest(f"{error}{advice}") from None
+    except NotSet as error:
+        raise NotSet(f"{error}{advice}") from None
     key = decode_key(source.encode() if content is None else content)
     if key is None:
         hint = advice if "://" in source else "; to read the key from a file, use file:///PATH"

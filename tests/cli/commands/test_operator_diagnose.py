@@ -79,3 +79,10 @@ def test_validate_config_warns_of_addresses_that_this_machine_does_not_have(cave
     result = caveau("operator", "validate-config", f"-config={config}")
     assert result.code == 0
     assert "[ warning ] Check Addresses: " in result.out
+
+
+@pytest.mark.parametrize(("key", "code"), [("file://{}/absent", 0), ("env://ABSENT_KEY", 0), ("too-short", 1)])
+def test_validate_config_needs_no_key_from_the_server(caveau, config, tmp_path, key, code):
+    seal = f'seal "static" {{\n current_key_id = "a"\n current_key = "{key.format(tmp_path)}"\n}}\n'
+    config.write_text(config.read_text() + seal)
+    assert caveau("operator", "validate-config", f"-config={config}").code == code
