@@ -11,7 +11,7 @@ from ..routes import Route
 def mount_help(engine: type[Engine]) -> str:
     """Return the help for the mount itself: its description and its paths."""
     first: dict[str, Route] = {}
-    for route in sorted(engine.routes, key=lambda r: r.template):
+    for route in sorted(engine.routes, key=lambda r: (r.template, _rank(r))):
         if not route.hidden:
             first.setdefault(route.template, route)
     paths = "\n\n".join(f"    {t}\n{textwrap.indent(_wrap(r.summary), ' ' * 8)}" for t, r in first.items())
@@ -27,7 +27,7 @@ def path_help(engine: type[Engine], path: str) -> str | None:
     if not matching:
         return None
     template, shapes = matching[0].template, matching[0].shapes()
-    routes = [r for r in matching if r.shapes() & shapes]
+    routes = sorted((r for r in matching if r.shapes() & shapes), key=_rank)
     specs = {spec.key: spec for r in routes for spec in r.params.specs.values()}
     summaries = {r.summary: r.description for r in routes}
     parameters = "".join(
@@ -39,6 +39,11 @@ def path_help(engine: type[Engine], path: str) -> str | None:
         f"Request:        {path}\nMatching Route: {template}\n\n{routes[0].summary}\n\n"
         f"## PARAMETERS\n\n{parameters}## DESCRIPTION\n\n{description}"
     )
+
+
+def _rank(route: Route) -> int:
+    """Sort first the operation that best describes a path: the write, which has the parameters. Deleting comes last."""
+    return {"update": 0, "read": 1, "delete": 3}.get(route.op, 2)
 
 
 def _wrap(text: str) -> str:

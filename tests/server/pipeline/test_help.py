@@ -38,3 +38,9 @@ async def test_a_plugin_provides_its_own_help(server):
 async def test_help_for_a_login_path_needs_no_token(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     assert "password" in (await server.call("help", "auth/userpass/login/ann", token="")).data["help"]
+
+
+async def test_help_for_an_object_opens_with_how_to_write_it(server):
+    text = (await server.call("help", "identity/group/name/family")).data["help"]
+    assert text.split("\n\n")[1].startswith("Create a group")
+    assert "group/id/{id}\n        Create a group" in (await server.call("help", "identity/")).data["help"]
