@@ -161,7 +161,7 @@ REPORT = Command(
     "-format=json adds the entity_id. A child token counts for its user's login, and a wrapped response for the\n"
     "client that requested it. Tokens without an entity share a row unless their display names, policies or\n"
     "addresses differ. The check-out of an LDAP account counts as a read of its library, such as ldap/library/ops.\n\n"
-    'The log files may be compressed with gzip, bzip2 or xz. Use "-" to read from standard input.',
+    'The log files may be compressed with gzip, bzip2, xz or zstd. Use "-" to read from standard input.',
     summary="Report anomalies in an audit log, or list who read a secret",
     usage="[options] FILE...",
     arity=Arity(1, None),

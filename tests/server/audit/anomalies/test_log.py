@@ -6,6 +6,7 @@ import bz2
 import gzip
 import json
 import lzma
+from compression import zstd
 from itertools import islice
 
 import orjson
@@ -23,7 +24,7 @@ def paths(*files):
     return [access.path.rpartition("/")[2] for access in AuditLog([str(file) for file in files])]
 
 
-@pytest.mark.parametrize("compress", [bytes, gzip.compress, bz2.compress, lzma.compress], ids=lambda f: f.__name__)
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, bz2.compress, lzma.compress, zstd.compress])
 def test_compressed_files_are_recognized_by_their_content(tmp_path, compress):
     (tmp_path / "log").write_bytes(compress(LINES))
     assert paths(tmp_path / "log") == ["0", "1", "2"]
@@ -82,9 +83,10 @@ def test_damaged_lines_are_counted_and_reported(tmp_path, monkeypatch):
     ]
 
 
-def test_the_readable_part_of_a_damaged_archive_is_read(tmp_path):
-    file = tmp_path / "log.gz"
-    file.write_bytes(gzip.compress(LINES)[:-9])
+@pytest.mark.parametrize("content", [gzip.compress(LINES)[:-9], zstd.compress(LINES)[:4] + LINES], ids=["gzip", "zstd"])
+def test_the_readable_part_of_a_damaged_archive_is_read(tmp_path, content):
+    file = tmp_path / "log"
+    file.write_bytes(content)
     log = AuditLog([str(file)])
     list(log)
     assert log.damaged == 1
@@ -93,7 +95,7 @@ def test_the_readable_part_of_a_damaged_archive_is_read(tmp_path):
 
 @pytest.mark.parametrize(
     ("content", "message"),
-    [("a".encode("utf-16"), "is UTF-16 text"), (b"\x28\xb5\x2f\xfd...", "zstdcat"), (None, "No such file")],
+    [("a".encode("utf-16"), "is UTF-16 text"), (None, "No such file")],
 )
 def test_unreadable_files_are_rejected_with_the_cause(tmp_path, content, message):
     if content is not None:
