@@ -18,7 +18,8 @@ from .entry import ConfigFilesError
 _YAML_LINE_WIDTH = 110
 _AMBIGUOUS_TAG = "!ambiguous"
 _BOOLEAN_LOOKALIKES = ("True", "TRUE", "False", "FALSE")
-_MISPLACED_NO_BREAK_SPACE = re.compile(r"[ -]*\xa0|[ -]*[^\s:]+:\xa0")
+_MISPLACED_NO_BREAK_SPACE = re.compile(r"[ -]*\xa0|[ -]*[^\s:]+: *\xa0|[^:\n]*\xa0 *(:|$)")
+"""Matches a line or a scalar with a no-break space in its indentation, or before or after the colon of its key."""
 _NO_BREAK_SPACE_ADVICE = "has a no-break space (U+00A0), which YAML reads as text. Replace it with a normal space"
 _SCIENTIFIC_NOTATION = re.compile(r"-?[1-9]([eE]-?[0-9]|(\.[0-9]+)?[eE][-+][0-9]{1,3}|\.[0-9]+[eE][0-9])")
 
@@ -117,7 +118,8 @@ class Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mis
 
 def _represent_string(dumper: Dumper, text: str) -> yaml.Node:
     """Represent a string, as a literal block if it has several lines."""
-    node: yaml.Node = dumper.represent_scalar("tag:yaml.org,2002:str", text, "|" if "\n" in text else None)
+    style = "|" if "\n" in text else '"' if _MISPLACED_NO_BREAK_SPACE.match(text) else None
+    node: yaml.Node = dumper.represent_scalar("tag:yaml.org,2002:str", text, style)
     return node
 
 
@@ -189,7 +191,7 @@ def whitespace_advice(text: str, error: Exception) -> str:
 
 
 def _reject_no_break_space(node: yaml.Node) -> None:
-    """Raise ValueError if a no-break space has turned an object's fields into a path or a string."""
+    """Raise ValueError if a no-break space is part of a path, or has turned an object's fields into a string."""
     if isinstance(node, yaml.ScalarNode) and not node.style and _MISPLACED_NO_BREAK_SPACE.match(node.value):
         raise ValueError(f"line {node.start_mark.line + 1} {_NO_BREAK_SPACE_ADVICE}")
 

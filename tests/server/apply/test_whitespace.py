@@ -1,7 +1,7 @@
 """Messages about YAML name the characters that an editor does not show."""
 
 import pytest
-from caveau.server.apply.documents import parse
+from caveau.server.apply.documents import as_yaml, parse
 from caveau.server.apply.entry import ConfigFilesError
 
 
@@ -21,3 +21,14 @@ def test_a_no_break_space_in_a_valid_object_is_kept():
     (item,) = parse("a.yaml", "secret/a:\n  \xa0b: 1\xa0kg\n  c: '\xa0'", warnings.append)
     assert item.value == {"\xa0b": "1\xa0kg", "c": "\xa0"}
     assert [warning.split()[0] for warning in warnings] == ["a.yaml:2:"]
+
+
+@pytest.mark.parametrize("line", ["identity/group/name/family\xa0: {}", "identity/group/name/family: \xa0\n  a: 1"])
+def test_a_no_break_space_after_a_path_does_not_name_another_object(line):
+    with pytest.raises(ConfigFilesError, match="ine 1 has a no-break space"):
+        list(parse("a.yaml", line))
+
+
+def test_an_exported_name_can_end_with_a_no_break_space():
+    (item,) = parse("a.yaml", as_yaml({"identity/group/name/family\xa0": {}}))
+    assert item.key == "identity/group/name/family\xa0"
