@@ -200,6 +200,8 @@ def _parse_command(flags: Flags) -> list[str] | None:
 
 def _certificate_table(flags: Flags) -> str:
     path = flags.get_string("file") or "tls.crt"
+    if path.endswith(".key") and not flags.get_string("key-file"):
+        raise CommandError("-file is for the certificate. Name the key's file with -key-file.", 1)
     entries = {
         "names": [name.strip() for names in flags.get_strings("certificate") for name in names.split(",")],
         "path": path,

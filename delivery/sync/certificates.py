@@ -11,12 +11,12 @@ from ...agent.kv_versions import Version
 from .delivery import directories_of
 from .errors import ProjectError
 from .plan import Change, plan
-from .project import CERTIFICATE_FIELDS, Project, certificate_names
+from .project import BUNDLE_FIELD, CERTIFICATE_FIELDS, Project, certificate_names
 from .source import Fetched, Source
 from .state import State, digest
 from .target import Target
 
-_PLACEHOLDER = Fetched(dict.fromkeys(CERTIFICATE_FIELDS, "-" * 4096), Version(), False)
+_PLACEHOLDER = Fetched(dict.fromkeys((*CERTIFICATE_FIELDS, BUNDLE_FIELD), "-" * 4096), Version(), False)
 
 
 def fetch_and_plan(
@@ -44,8 +44,16 @@ def fetch_and_plan(
         names = ", ".join(name for path in blocked for name in certificate_names(path))
         message = f"{error}\nUntil you correct this, the certificate for {names} is not renewed."
         raise ProjectError(error.reason, message, error.diagnosis) from None
-    secrets |= {path: source.issue_certificate(path) for path in due}
+    secrets |= {path: _as_in_files(project, path, source.issue_certificate(path)) for path in due}
     return secrets, plan(project, state, source, secrets, force_command)
+
+
+def _as_in_files(project: Project, path: str, issued: Fetched) -> Fetched:
+    """Return the fields that the project's files have, which are those that ``_held_certificate`` finds later."""
+    bundle = "".join(issued.fields[name].rstrip("\n") + "\n" for name in CERTIFICATE_FIELDS)
+    fields = {**issued.fields, BUNDLE_FIELD: bundle}
+    names = [str(file.field) for file in project.files if file.secrets == (path,)]
+    return issued._replace(fields={name: fields[name] for name in names})
 
 
 def _held_certificate(project: Project, state: State, path: str) -> Fetched:

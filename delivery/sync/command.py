@@ -130,7 +130,11 @@ _ADD = Command(
     flags=(
         Flag("file", "string", "File to write. The default is .env, or tls.crt for a certificate."),
         Flag("certificate", "strings", "DNS names of a TLS certificate, separated by commas, instead of a secret."),
-        Flag("key-file", "string", "File for the certificate's key. The default is -file with the extension .key."),
+        Flag(
+            "key-file", "string",
+            "File for the certificate's key. The default is -file with the extension .key. If it is the same as -file, "
+            "that file has both, as HAProxy expects.",
+        ),
         Flag("command", "string", "Command to run after a change. It is split into arguments, and has no shell."),
         Flag("no-command", "bool", "Accept a certificate without a command, if the service reloads it."),
         Flag("field", "string", "Write exactly the value of this field, instead of an env file."),

@@ -20,6 +20,7 @@ from .trust import require_trusted
 FILE_NAME = "caveau.toml"
 MAX_NAME_LENGTH = 256  # of a project or a secret's path in a report
 CERTIFICATE_FIELDS = ("certificate", "private_key")
+BUNDLE_FIELD = "pem_bundle"  # the certificate, its chain and its key in one file
 CERTIFICATE_PREFIX = "/certificate:"  # It begins the path of a certificate, and that of no secret.
 _MAX_CERTIFICATE_NAMES_LENGTH = 4096
 _MAX_SOURCE_BYTES = 1 << 20
@@ -56,7 +57,7 @@ class File(NamedTuple):
 
     @property
     def is_key(self) -> bool:
-        return self.is_certificate and self.field == "private_key"
+        return self.is_certificate and self.field in ("private_key", BUNDLE_FIELD)
 
 
 class Project(NamedTuple):
@@ -157,13 +158,19 @@ def _parse_certificate(entry: dict[str, Any]) -> list[File]:
     if not all(entry.get(key) for key in ("names", "path", "key_path")):
         raise ValueError("each [[certificate]] needs names, a path and a key_path")
     names = dict.fromkeys(name.lower().removesuffix(".") for name in entry["names"])
-    if not all(re.fullmatch("[a-z0-9.-]+", name) for name in names):
-        raise ValueError("the names of a certificate must be DNS names such as nas.home.arpa, without wildcards")
+    for name in names:
+        if not re.fullmatch("[a-z0-9.-]+", name):
+            raise ValueError(
+                f"the certificate name {name[:256]!a} must be a DNS name such as nas.home.arpa, without wildcards or "
+                "underscores"
+            )
     if len(text := ",".join(names)) > _MAX_CERTIFICATE_NAMES_LENGTH:
         raise ValueError(f"the names of a certificate are limited to {_MAX_CERTIFICATE_NAMES_LENGTH} characters")
+    paths = _parse_path(entry["path"]), _parse_path(entry["key_path"])
+    fields = {paths[0]: BUNDLE_FIELD} if paths[0] == paths[1] else dict(zip(paths, CERTIFICATE_FIELDS, strict=True))
     return [
-        File(_parse_path(path), (CERTIFICATE_PREFIX + text,), field, None, (), False, (), *_parse_permissions(entry))
-        for path, field in zip((entry["path"], entry["key_path"]), CERTIFICATE_FIELDS, strict=True)
+        File(path, (CERTIFICATE_PREFIX + text,), field, None, (), False, (), *_parse_permissions(entry))
+        for path, field in fields.items()
     ]
 
 

@@ -25,8 +25,8 @@ def parse_name(text: str) -> str:
     """Return the only spelling under which a name is stored and compared. Raises InvalidRequest."""
     if not _HOST_NAME.fullmatch(name := text.strip().removesuffix(".")):
         raise InvalidRequest(
-            f"{text[:256]!a} is not a DNS name such as nas.home.arpa. A machine cannot have a wildcard or an IP "
-            "address, and a name that is not ASCII must be in Punycode"
+            f"{text[:256]!a} is not a DNS name such as nas.home.arpa. A machine cannot have a wildcard, an underscore "
+            "or an IP address, and a name that is not ASCII must be in Punycode"
         )
     return name.lower()
 

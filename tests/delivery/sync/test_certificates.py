@@ -143,16 +143,30 @@ def test_a_mistake_in_the_command_line_changes_nothing(host):
         (f"-certificate={WIKI}", "-command=kill -HUP $(cat pid)", "without a shell"),
         (f"-certificate={WIKI}", "-command=a 'b", "unclosed"),
         (f"-certificate={WIKI}", "secret/nas/app", "separate commands"),
+        (f"-certificate={WIKI}", "-file=tls.key", "-no-command", "-file is for the certificate"),
         ("-key-file=a", "secret/nas/app", "needs -certificate"),
     ):
         assert message in host.sync("add", *arguments, code=2 if message == "-no-command" else 1)
     for flag, message in (
         ("-certificate=bank.home.arpa", "may not get"),
         ("-certificate=*.home.arpa", "without wildcards"),
-        ("-file=tls.key", "declared twice"),
+        ("-certificate=my_nas.home.arpa", "'my_nas.home.arpa' must be"),
     ):
         assert message in host.sync(*ADD, flag, code=2)
     assert (list(Path().iterdir()), issued(host)) == ([], 0)
+
+
+def test_one_file_can_have_the_certificate_and_its_key(host):
+    file = Path("site.pem")
+    host.sync(*ADD, "-file=site.pem", "-key-file=./site.pem")
+    ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(file)
+    first = file.read_bytes()
+    host.sync()
+    assert (file.read_bytes(), issued(host), file.stat().st_mode & 0o777) == (first, 1, 0o600)
+    file.unlink()
+    host.sync()
+    ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(file)
+    assert issued(host) == 2
 
 
 def test_a_command_can_have_quoted_shell_characters(host):
