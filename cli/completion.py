@@ -1,4 +1,4 @@
-"""Shell completion of commands, flags, paths and policies, for use with ``complete -C caveau caveau``.
+"""Shell completion of commands, flags, paths and names, for use with ``complete -C caveau caveau``.
 
 The shell calls ``caveau`` with the line in ``COMP_LINE`` and the cursor position in ``COMP_POINT``. ``caveau
 -autocomplete-install`` adds the ``complete`` command to the shell startup files.
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .command import Command, available_children, find_command
-from .flags import UsageError, parse
+from .flags import Flags, UsageError, parse
 from .help import accepted_flags
 from .tree import ROOT
 
@@ -24,11 +24,18 @@ if TYPE_CHECKING:
 
 _ARGUMENT_KINDS: dict[str, dict[str, Kind]] = {
     "kv": {"KEY": "kv-path", "PATH": "kv-path", "SOURCE": "kv-path", "DESTINATION": "kv-path"},
-    "who-can": {"PATH": "kv-path"},
+    **{name: {"PATH": "kv-path"} for name in ("who-can", "grant", "sync")},
     "policy": {"NAME": "policy"},
+    "user": {"NAME": "user"},
+    "group": {"NAME": "group", "USER": "user"},
+    "machine": {"NAME": "machine"},
+    "app": {"NAME": "app"},
     **{name: {"PATH": "api-path"} for name in ("read", "write", "patch", "delete", "list", "scan")},
 }
 """For each top-level command, what the placeholders in its usage lines stand for."""
+_FLAG_KINDS: dict[str, Kind] = {
+    "policy": "policy", "user": "user", "group": "group", "secret": "kv-path", "read": "kv-path",
+}  # fmt: skip
 
 _WORD = re.compile(r"""(?:[^\s\\'"]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")*(?:(?P<open_quote>['"]).*)?""", re.DOTALL)
 _SPECIAL_UNQUOTED = re.compile(r"[^\w/.,+%-]")
@@ -75,23 +82,47 @@ def _candidates(words: list[str], prefix: str) -> list[str]:
     if node.children or not isinstance(node, Command):
         return [] if rest else [child.name for child in available_children(node)]
     accepted = accepted_flags(node)
-    flags, arguments = parse(accepted, [*rest, prefix])
+    flags, arguments = parse(accepted, [*rest, prefix], mixed=node.mixes_flags)
     is_kv = command[0] == "kv" and any(flag.name == "mount" for flag in accepted)
     start = mount = ""
-    if arguments:
-        placeholders = dict(enumerate(re.findall(r"[A-Z]+", node.usage), 1))
-        kind = _ARGUMENT_KINDS.get(command[0], {}).get(placeholders.get(len(arguments), ""))
+    if _is_argument(node, rest, len(arguments)):
+        kind = _argument_kind(node, command, len(arguments))
         mount = flags.get_string("mount") if is_kv else ""
     else:  # The word is a flag's value, as in "-policy=a" or "-policy a".
         start = prefix[: prefix.index("=") + 1] if prefix.startswith("-") else ""
         flag_name = (start or rest[-1]).strip("-=")
-        kind = "policy" if flag_name == "policy" else "kv-mount" if flag_name == "mount" and is_kv else None
-    if kind is None or not node.http:
+        kind = "kv-mount" if flag_name == "mount" and is_kv else _FLAG_KINDS.get(flag_name)
+    if kind is None or not (node.http or command[0] == "sync"):
         return []
     from .server_names import matching_names  # Commands and flags are completed without loading the HTTP client.
 
-    names = matching_names(kind, prefix.removeprefix(start), flags, mount)
+    names = matching_names(kind, prefix.removeprefix(start), flags, mount, _machine_of(command, flags))
     return [start + name for name in names if not name.startswith("-")]  # Such a name would be parsed as a flag.
+
+
+def _is_argument(node: Command, earlier: list[str], argument_count: int) -> bool:
+    """Return whether the word after ``earlier`` is the last of ``argument_count`` arguments, and no flag's value."""
+    try:
+        return len(parse(accepted_flags(node), earlier, mixed=node.mixes_flags)[1]) < argument_count
+    except UsageError:  # The last flag lacks its value.
+        return False
+
+
+def _argument_kind(node: Command, command: list[str], position: int) -> Kind | None:
+    """Return what the argument at ``position`` names. The first has the position 1."""
+    placeholders = re.findall(r"[A-Z]+", node.usage)
+    if "..." in node.usage:
+        position = min(position, len(placeholders))
+    placeholder = dict(enumerate(placeholders, 1)).get(position, "")
+    is_new_name = placeholder == "NAME" and node.name == "add"
+    return None if is_new_name else _ARGUMENT_KINDS.get(command[0], {}).get(placeholder)
+
+
+def _machine_of(command: list[str], flags: Flags) -> str | None:
+    """Return the machine as which the command logs in, "" for the default one, or None if it uses the user's token."""
+    if flags.get_string("machine"):
+        return flags.get_string("machine")
+    return "" if command[0] == "sync" or (command == ["exec"] and not flags.is_set("machine")) else None
 
 
 _FISH_SCRIPT = """function __complete_{name}

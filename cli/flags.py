@@ -143,7 +143,10 @@ def parse(declared: tuple[Flag, ...], argv: list[str], *, mixed: bool = False) -
             raise UsageError(f"bad flag syntax: {argument}")
         flag = by_name.get(name)
         if flag is None:
-            raise UsageError(f"flag provided but not defined: -{name}")
+            from .spelling import suggest_name
+
+            visible = [f"-{each.name}" for each in declared if not each.hidden]
+            raise UsageError(f"flag provided but not defined: -{name}{suggest_name(f'-{name}', visible)}")
         is_boolean = flag.type in ("bool", "*bool")
         if not has_value:
             if is_boolean:
@@ -177,6 +180,23 @@ def misplaced_flags(arguments: list[str]) -> list[str]:
         for argument in arguments
         if argument.startswith("-") and argument != "-" and argument.lstrip("-").partition("=")[0] not in global_names
     ]
+
+
+def reject_late_flags(declared: tuple[Flag, ...], argv: list[str], arguments: list[str]) -> None:
+    """Raise UsageError if a ``KEY=VALUE`` among the positional ``arguments`` of ``argv`` names a declared flag.
+
+    The command would otherwise send it as data, and report success without the flag's effect.
+    """
+    if argv[: len(argv) - len(arguments)][-1:] == ["--"]:
+        return
+    names = {name for flag in declared for name in (flag.name, *flag.aliases)}
+    for argument in arguments:
+        key, sign, _ = argument.partition("=")
+        if sign and key.startswith("-") and key.removeprefix("-").removeprefix("-") in names:
+            raise UsageError(
+                f"Nothing was changed. Put {key} before the arguments. "
+                f'For a field named {key}, put "--" before the first argument.'
+            )
 
 
 def _parse_duration(text: str) -> int:

@@ -12,7 +12,7 @@ _TASKS = {
     "Set up and run a server": "setup server status operator apply plan export",
     "Store and read secrets": "kv search read write patch delete list scan unwrap",
     "Deliver secrets to hosts and applications": "machine sync exec run agent proxy ssh",
-    "Log in and manage access": "login user grant who-can mfa policy auth token lease namespace",
+    "Log in and manage access": "login user group grant who-can mfa policy auth token lease namespace",
     "Manage secrets engines": "secrets pki transit plugin",
     "Monitor and investigate": "audit events monitor debug version-history lab",
 }

@@ -1,7 +1,8 @@
-"""The responses, addresses and reports that ``user`` and ``machine`` have in common."""
+"""The responses, addresses and reports that ``user``, ``group`` and ``machine`` have in common."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, urlsplit
@@ -80,3 +81,11 @@ def is_local(url: str) -> bool:
     from ..framework.trials import is_loopback  # the framework is slow to import
 
     return is_loopback(url) or not url.startswith("http") or urlsplit(url).hostname in ("0.0.0.0", "::")  # noqa: S104
+
+
+def format_names(names: Iterable[str]) -> str:
+    return ", ".join(map(printable, names)) or "none"
+
+
+def format_grants(grants: Mapping[str, str] | None) -> str:
+    return "unknown" if grants is None else format_names(f"{path} ({level})" for path, level in grants.items())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, redirect_stdout
 from io import StringIO
 from typing import TYPE_CHECKING, Any
@@ -90,7 +90,7 @@ class Invocation:
         """Print a secret or one of its fields."""
         if field:
             hint = ": the response is wrapped. Omit -field to see the wrapping token" if secret.get("wrap_info") else ""
-            return self.print_field(envelope.get_field(secret, field), field, f"secret{hint}")
+            return self.print_field(envelope.get_field(secret, field), field, f"secret{hint}", secret.get("data") or ())
         if not self.is_table:
             return self.print_data(envelope.structured_output(secret))
         self.print_warnings(secret)
@@ -102,10 +102,16 @@ class Invocation:
         sys.stdout.write(self._serialize(value) + ("\n" if self.format == "json" else ""))
         return 0
 
-    def print_field(self, value: Any, name: str, source: str) -> int:
-        """Print the value of the field ``name`` alone. If it is None, raise CommandError: not present in ``source``."""
+    def print_field(self, value: Any, name: str, source: str, names: Iterable[str] = ()) -> int:
+        """Print the value of the field ``name`` alone.
+
+        If it is None, raises CommandError: not present in ``source``. The error suggests a similar one of ``names``.
+        """
         if value is None:
-            raise CommandError(f'Field "{name}" not present in {source}', 1)
+            from .spelling import suggest_name
+
+            suggestion = suggest_name(name, (each for each in names if each != name))
+            raise CommandError(f'Field "{name}" not present in {source}{suggestion}', 1)
         text = values.to_text(value) if self.is_table else self._serialize(values.sort_keys(value))
         sys.stdout.write(text + ("\n" if sys.stdout.isatty() and not text.endswith("\n") else ""))
         return 0

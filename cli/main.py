@@ -104,6 +104,8 @@ def _dispatch(arguments: list[str]) -> int:
         print(*(f"Updated {file}. The change takes effect in new shells." for file in changed), sep="\n")
         return 0
     node, words, rest = find_command(ROOT, arguments)
+    if isinstance(node, Group) and rest[:1] == ["help"]:
+        return _dispatch([*words, *rest[1:], "-h"])
     before_separator = rest[: rest.index("--")] if "--" in rest else rest
     if any(argument in ("-h", "-help", "--help") for argument in before_separator) and (
         words or rest[0].startswith("-")
@@ -121,15 +123,17 @@ def _dispatch(arguments: list[str]) -> int:
         print("Flags must come after the command: caveau <command> [flags] [args].", file=sys.stderr)
         return 1
     if isinstance(node, Group):
-        from .help import help_page
-
-        print(help_page(node, words), file=sys.stderr)
         if rest and not rest[0].startswith("-"):
             from .hints import suggest_commands
 
-            print(f"\nUnknown command: caveau {' '.join([*words, rest[0]])}", file=sys.stderr)
-            if rest[0] != "help" and (suggestions := suggest_commands(node, words, rest[0])):
+            print(f"Unknown command: caveau {' '.join([*words, rest[0]])}", file=sys.stderr)
+            if suggestions := suggest_commands(node, words, rest[0]):
                 print(f"Did you mean: {', '.join(suggestions)}", file=sys.stderr)
+            print(f"To list the commands, run: {' '.join(['caveau help', *words])}", file=sys.stderr)
+        else:
+            from .help import help_page
+
+            print(help_page(node, words), file=sys.stderr)
         return 1 if words else 127
     if node.verbatim:
         from .invocation import Invocation
@@ -156,12 +160,15 @@ def _run_command(command: Command, arguments: list[str], *, is_composed: bool) -
             if values.get_bool("output-policy")
             else ""
         )
+        problem = command.arity.error_for(len(rest)) if command.arity else None
+        if not (problem or command.forwards_args or command.mixes_flags):
+            flags.reject_late_flags(command.flags, arguments, rest)
         if (ignored := flags.misplaced_flags(rest)) and format == "table" and not command.forwards_args:
             terminal.warn(
                 "Command flags must be provided before positional arguments. "
                 f"The following arguments will not be parsed as flags: [{','.join(ignored)}]"
             )
-        if command.arity and (problem := command.arity.error_for(len(rest))):
+        if problem:
             raise CommandError(problem, 1)
         if format == "raw" and not command.raw and command.formats:
             raise CommandError("This command does not support the -format=raw option.", 1)

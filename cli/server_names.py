@@ -1,30 +1,58 @@
-"""Fetches the mounts, secret paths and policy names that shell completion offers."""
+"""Fetches the paths and names that shell completion offers."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Literal
 
 from .client import Client, ClientError
 from .client_settings import Settings
 from .commands.kv_mount import KvLocation, lookup_mount
-from .errors import SetupError
+from .errors import CommandError, SetupError
 from .flags import Flags
+from .identity_names import is_machine, list_summaries
 
-Kind = Literal["policy", "kv-mount", "kv-path", "api-path"]
+Kind = Literal["policy", "kv-mount", "kv-path", "api-path", "user", "group", "machine", "app"]
 
+_LIST_PATHS = {"policy": "sys/policies/acl", "group": "identity/group/name", "app": "identity/oidc/client"}
 _TIMEOUT_SECONDS = 3.0  # The shell accepts no input while it waits.
 
 
-def matching_names(kind: Kind, prefix: str, flags: Flags, mount: str = "") -> list[str]:
-    """Return the names that start with ``prefix``, or none after any error. Paths are relative to ``mount``, if set."""
+def matching_names(kind: Kind, prefix: str, flags: Flags, mount: str = "", machine: str | None = None) -> list[str]:
+    """Return the names that start with ``prefix``, or none after any error. Paths are relative to ``mount``, if set.
+
+    ``machine`` is the machine to log in as. With "", it is the one that this user has joined as, if any.
+    """
     try:
-        settings = Settings.from_flags(flags)
-    except SetupError:
+        with _logged_in(flags, machine) as client:
+            return _matching_names(client, kind, prefix, mount)
+    except (SetupError, CommandError, ClientError):
         return []
-    # Response wrapping, MFA codes and dry runs are meant for the command itself.
-    client = Client(settings).with_settings(
-        headers=settings.proxy_headers, timeout=_TIMEOUT_SECONDS, retries=0, dry_run_format=""
-    )
+
+
+@contextmanager
+def _logged_in(flags: Flags, machine: str | None) -> Iterator[Client]:
+    from .machines.credentials import default_machine, joined_machines, load_credential
+
+    if machine is None or not (machine or joined_machines()):
+        settings = Settings.from_flags(flags)
+        # Response wrapping, MFA codes and dry runs are meant for the command itself.
+        yield Client(settings).with_settings(
+            headers=settings.proxy_headers, timeout=_TIMEOUT_SECONDS, retries=0, dry_run_format=""
+        )
+        return
+    credential = load_credential(machine or default_machine())
+    client = credential.client(_TIMEOUT_SECONDS)
+    client = client.with_settings(token=credential.log_in(client)["client_token"])
+    try:
+        yield client
+    finally:
+        with suppress(ClientError):
+            client.write("auth/token/revoke-self")
+
+
+def _matching_names(client: Client, kind: Kind, prefix: str, mount: str) -> list[str]:
     base = f"{mount.strip('/')}/" if mount else ""
 
     def fetch(start: str) -> list[str]:
@@ -40,9 +68,13 @@ def matching_names(kind: Kind, prefix: str, flags: Flags, mount: str = "") -> li
 
 
 def _candidates(client: Client, kind: Kind, prefix: str) -> list[str]:
-    """Return the policies, the mounts, or the entries of the folder in which ``prefix`` ends. Raises ClientError."""
-    if kind == "policy":
-        return client.list_keys("sys/policies/acl")
+    """Return the names of a kind, or the entries of the folder in which ``prefix`` ends. Raises ClientError."""
+    if kind in _LIST_PATHS:
+        return client.list_keys(_LIST_PATHS[kind])
+    if kind == "user":
+        return [entity["name"] for entity in list_summaries(client, "entity").values() if not is_machine(entity)]
+    if kind == "machine":
+        return [machine["name"] for machine in client.request_data("GET", "identity/machine").get("machines", ())]
     engines = client.request_data("GET", "sys/internal/ui/mounts").get("secret") or {}
     mounts = [path for path, entry in engines.items() if kind == "api-path" or entry.get("type") in ("kv", "generic")]
     if kind == "kv-mount":

@@ -36,6 +36,7 @@ ROOT = Group(
             in_client_file=False,
         ),
         Lazy("grant", "Share KV secrets and folders with users and groups", ".commands.grant:GRANT"),
+        Lazy("group", "Manage groups and their members", ".commands.group:GROUP"),
         Lazy("kv", "Manage key-value secrets", ".commands.kv:KV"),
         Lazy("lab", "Measure the commit latency of a Raft cluster", "..lab.command:LAB", in_client_file=False),
         Lazy("lease", "Manage leases", ".commands.lease:LEASE"),
@@ -64,7 +65,7 @@ ROOT = Group(
         Lazy("sync", "Keep files with secrets current on this host", "..delivery.sync.command:SYNC"),
         Lazy("token", "Manage tokens", ".commands.token:TOKEN"),
         Lazy("transit", "Import keys into transit engines", ".commands.transit:TRANSIT", in_client_file=False),
-        Lazy("user", "Add, invite and offboard users, and manage their sessions", ".commands.user:USER"),
+        Lazy("user", "Manage users, their passwords and their sessions", ".commands.user:USER"),
         Lazy("version", "Print the CLI version", ".commands.local:VERSION"),
         Lazy("version-history", "Show the server's software version history", ".commands.status:VERSION_HISTORY"),
         Lazy("who-can", "Show who can access a path", ".commands.who_can:WHO_CAN"),
@@ -82,8 +83,8 @@ _PASSING_COMMANDS = frozenset({
     "plugin", "policy", "secrets", "ssh", "token",
 })  # fmt: skip
 _COMPOSING_SUBCOMMANDS = frozenset({
-    "audit report", "auth restore", "kv copy", "kv export", "kv import", "kv move", "kv restore", "policy test",
-    "secrets restore",
+    "audit report", "auth restore", "kv copy", "kv diff", "kv edit", "kv export", "kv history", "kv import", "kv move",
+    "kv restore", "policy test", "secrets restore",
 })  # fmt: skip
 
 

@@ -22,14 +22,16 @@ class Decimal(float):
         return self
 
 
-def loads(content: str | bytes) -> Any:
+def loads(content: str | bytes, **options: Any) -> Any:
     """Decode JSON, preserving all digits of numbers. Raises ValueError if it is invalid."""
-    return json.loads(content, parse_int=_parse_integer, parse_float=Decimal, parse_constant=_reject_constant)
+    return json.loads(
+        content, parse_int=_parse_integer, parse_float=Decimal, parse_constant=_reject_constant, **options
+    )
 
 
 def _parse_integer(literal: str) -> int | Decimal:
-    """Parse a JSON integer. One that is too long for ``int`` is kept as a literal."""
-    return int(literal) if len(literal) < _MAX_INT_DIGITS else Decimal(literal)
+    """Parse a JSON integer. One that ``int`` cannot represent is kept as a literal."""
+    return int(literal) if len(literal) < _MAX_INT_DIGITS and literal != "-0" else Decimal(literal)
 
 
 def _reject_constant(name: str) -> None:

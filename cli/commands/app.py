@@ -11,6 +11,7 @@ from ..client import APIError, Client, ClientError
 from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
+from ..identity_names import lookup_id
 from ..identity_output import client_without_wrapping
 from ..invocation import Invocation
 
@@ -169,14 +170,7 @@ def _group_ids(run: Invocation, client: Client) -> list[str]:
     names = run.flags.get_strings("group")
     if names and run.flags.get_bool("everyone"):
         raise CommandError("Specify either -group or -everyone.", 1)
-    ids = []
-    for name in names:
-        if not (group := ((name and client.read(f"identity/group/name/{name}")) or {}).get("data")):
-            raise CommandError(
-                f'The group "{name}" does not exist. To list the names, run: caveau list identity/group/name'
-            )
-        ids.append(group["id"])
-    return ids
+    return [lookup_id(client, "group", name) for name in names]
 
 
 def _describe_users(client: Client, assignments: list[str]) -> str:

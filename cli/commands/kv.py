@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,8 +15,18 @@ from ..invocation import Invocation
 from .data import path_argument, print_keys
 from .kv_generate import GENERATE, fields_to_write
 from .kv_machine import MACHINE, as_machine
-from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate, parse_versions, split_data_and_metadata
-from .kv_warnings import read_after_write, read_before_write, warn_about_changes
+from .kv_mount import (
+    MOUNT,
+    VERSIONS,
+    KvLocation,
+    folder_hint,
+    is_mistaken_api_path,
+    locate,
+    parse_versions,
+    split_data_and_metadata,
+)
+from .kv_projects import warn_after_deletion, warn_after_move
+from .kv_warnings import can_warn, read_after_write, read_before_write, warn_about_changes
 
 CAS = Flag(
     "cas",
@@ -37,7 +48,10 @@ def get(run: Invocation) -> int:
     with run.on_error(f"Error reading {path}"):
         secret = run.echoing_client.read(path, query)
     if secret is None:
+        run.hint = run.hint or folder_hint(run, location)
         raise CommandError(f"No value found at {path}")
+    if not location.key and sys.stderr.isatty():  # For a mount, the server returns only a warning.
+        terminal.warn(f"{folder_hint(run, location)}\n")
     field = run.flags.get_string("field")
     if secret.get("wrap_info"):
         return run.print_secret(secret, field)
@@ -45,7 +59,7 @@ def get(run: Invocation) -> int:
     if field and location.version == 2:
         if data is None:
             raise CommandError(f"No data found at {path}")
-        return run.print_field({"data": data, **data}.get(field), field, "map")
+        return run.print_field({"data": data, **data}.get(field), field, "map", data)
     if field:
         return run.print_secret(secret, field)
     if not run.is_table:
@@ -119,6 +133,8 @@ def delete(run: Invocation) -> int:
             else run.echoing_client.delete(path)
         )
     if secret is None:
+        if not version_numbers and can_warn(run):
+            warn_after_deletion(run, location.name)
         return run.print_success(f"Data deleted (if it existed) at: {path}")
     return run.print_secret(secret, run.flags.get_string("field"))
 
@@ -178,6 +194,8 @@ def _copy_or_move(run: Invocation, action: str, past_tense: str) -> int:
     with run.on_error(f"Error {action.removesuffix('e')}ing {source} to {target}"):
         client = run.client if run.is_table else run.echoing_client
         secret = client.write(f"sys/{action}", {"from": source, "to": target}, "POST") or {}
+    if action == "move" and secret.get("data"):
+        warn_after_move(run, source)
     if not run.is_table:
         return run.print_secret(secret)
     run.print_warnings(secret)
@@ -272,6 +290,8 @@ KV = Group(
             flags=(MOUNT, VERSIONS),
             formats=True,
         ),
+        Lazy("diff", "Compare two versions or two secrets", ".commands.kv_history:DIFF"),
+        Lazy("edit", "Edit a secret in your editor", ".commands.kv_edit:EDIT"),
         Command(
             "enable-versioning",
             enable_versioning,
@@ -295,6 +315,7 @@ KV = Group(
             field=True,
             flags=(MOUNT, Flag("version", "int", "Version of the secret to show. The default is the latest version.")),
         ),
+        Lazy("history", "Show who changed which fields of a secret", ".commands.kv_history:HISTORY"),
         Lazy("import", "Store a .env file in a secret", ".commands.kv_dotenv:IMPORT"),
         Command(
             "list",

@@ -9,13 +9,12 @@ import sys
 from typing import Any
 
 from .. import dotenv, files, import_formats, terminal, values
-from ..client import response_data
 from ..command import ONE, Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 from .kv import print_write_response
-from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
+from .kv_mount import MOUNT, locate, read_fields
 from .kv_warnings import can_warn, read_after_write, warn_about_changes
 
 # As in pa$sword or $2y$10$salt. A reference rarely follows a letter or a digit, unless it has braces.
@@ -38,9 +37,9 @@ def import_(run: Invocation) -> int:
     options = {}
     current: dict[str, Any] | None = None
     if not run.flags.get_bool("replace"):
-        current, metadata = _read(run, location, preflight=True)
+        current, metadata = read_fields(run, location, preflight=True)
         data, options = (current or {}) | data, {"cas": metadata.get("version", 0)}
-    elif skipped and (lost := sorted(skipped.intersection(_read(run, location, preflight=True)[0] or ()))):
+    elif skipped and (lost := sorted(skipped.intersection(read_fields(run, location, preflight=True)[0] or ()))):
         raise CommandError(
             f"Nothing was imported, because the secret would lose the skipped {', '.join(lost)}. Write out the values "
             "in the file, or first remove those fields from the secret.", 1,
@@ -53,7 +52,7 @@ def import_(run: Invocation) -> int:
         words = ["-raw"] * run.flags.get_bool("raw") + [f"-file={name}"] * (name not in ("-", ".env"))
         run.echo(
             '\nTo keep the file current, run this in its directory, after "caveau machine add" and "join":\n\n'
-            f"    caveau sync add {shlex.join([*words, f'{location.mount}/{location.key}'])}"
+            f"    caveau sync add {shlex.join([*words, location.name])}"
         )
     if run.flags.get_bool("replace"):
         current = read_after_write(run, location, secret)
@@ -87,7 +86,7 @@ def _parse_file(run: Invocation, file: str) -> tuple[dict[str, str], set[str]]:
 def export(run: Invocation) -> int:
     """Run ``kv export``: print a secret as a ``.env`` file. Values that are not strings are written as JSON."""
     location = locate(run, exact=True)
-    data, _ = _read(run, location, run.flags.get_int("version"))
+    data, _ = read_fields(run, location, run.flags.get_int("version"))
     if data is None:
         raise CommandError(f"No value found at {location.path('data')}")
     converted = {name: values.encode_json(value) for name, value in data.items() if not isinstance(value, str)}
@@ -101,20 +100,6 @@ def export(run: Invocation) -> int:
     terminal.make_output_private()
     sys.stdout.buffer.write(text.encode())  # UTF-8 and LF, whatever the locale and the operating system
     return 0
-
-
-def _read(
-    run: Invocation, location: KvLocation, version: int = 0, *, preflight: bool = False
-) -> tuple[dict[str, Any] | None, dict[str, Any]]:
-    """Return the data of a secret (None if it is missing or deleted) and the metadata of that version, if any."""
-    path = location.path("data")
-    query = {"version": version} if version and location.version == 2 else None
-    with run.on_error(f"Error reading {path}"):
-        secret = run.client.read(path, query, preflight=preflight)
-        response_data(secret)  # It rejects a response that -wrap-ttl has wrapped.
-    if secret is None:
-        return None, {}
-    return split_data_and_metadata(secret, path) if location.version == 2 else (secret.get("data"), {})
 
 
 RAW = Flag("raw", "bool", 'Use the form of Podman and "docker run --env-file", in which quotes, $ and # are literal.')

@@ -25,9 +25,6 @@ def fields_to_write(run: Invocation) -> dict[str, Any]:
     fields, removed = data_argument(run.args[1:]), run.flags.get_strings("remove-data")
     if not (run.args[1:] or removed or run.flags.get_strings("generate")):
         raise CommandError("Must supply data", 1)
-    if any(re.match("--?generate=", word) for word in run.args[1:]):
-        # The usual warning would let a script report a rotation that has not happened.
-        raise CommandError("Nothing was written. Put -generate before the path.", 1)
     fields |= dict.fromkeys(removed)
     for text in run.flags.get_strings("generate"):
         match = re.fullmatch(r"([^=,:]+)(?:=(alnum|hex|base64)(?::([0-9]{1,4}))?)?", text)

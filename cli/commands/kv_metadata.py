@@ -13,6 +13,8 @@ from ..flags import Flag
 from ..invocation import Invocation
 from .kv import print_section, print_titled_table
 from .kv_mount import MOUNT, KvLocation, is_mistaken_api_path, locate
+from .kv_projects import warn_after_deletion
+from .kv_warnings import can_warn
 
 SETTINGS = (
     Flag("cas-required", "*bool", "Require check-and-set (-cas) for every write to the secret."),
@@ -79,6 +81,8 @@ def delete(run: Invocation) -> int:
         terminal.warn(f"{run.hint}\n")
     with run.on_error(f"Error deleting {path}"):
         secret = run.echoing_client.delete(path)
+    if secret is None and can_warn(run):
+        warn_after_deletion(run, location.name)
     return run.print_secret(secret) if secret else run.print_success(f"Data deleted (if it existed) at: {path}")
 
 

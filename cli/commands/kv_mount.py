@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from typing import Any, NamedTuple
 
-from ..client import APIError, Client, ClientError, normalize_path
+from ..client import APIError, Client, ClientError, normalize_path, response_data
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
@@ -28,18 +29,23 @@ class KvLocation(NamedTuple):
     key: str
     version: int
 
+    @property
+    def name(self) -> str:
+        """The path that users type, without ``data/``."""
+        return "/".join(filter(None, (self.mount, self.key)))
+
     def path(self, part: str) -> str:
         """Return the API path. For KV v2, ``part`` (``data``, ``metadata``, ...) is inserted after the mount."""
         middle = part if self.version == 2 else ""
         return "/".join(filter(None, (self.mount, middle, self.key)))
 
 
-def locate(run: Invocation, *, exact: bool = False) -> KvLocation:
-    """Resolve the first argument to a mount and a key by querying the server. Raises CommandError on failure.
+def locate(run: Invocation, *, exact: bool = False, position: int = 0) -> KvLocation:
+    """Resolve the argument at ``position`` to a mount and a key by querying the server. Raises CommandError.
 
     Surrounding spaces are removed unless ``exact`` is set, because "app " and "app" can be different secrets.
     """
-    argument = run.args[0] if run.args else ""
+    argument = run.args[position] if run.args else ""
     text = normalize_path(argument if exact else argument.strip()).lstrip("/")  # ".." cannot leave the mount
     mount = path_argument(run.flags.get_string("mount"))
     try:
@@ -79,6 +85,24 @@ def is_mistaken_api_path(run: Invocation, location: KvLocation) -> bool:
         return False
 
 
+def folder_hint(run: Invocation, location: KvLocation) -> str:
+    """Return a hint if the path, which has no secret, is a folder. A script sends no request for this."""
+    try:
+        is_folder = not location.key or run.args[0].endswith("/")
+        if is_folder or (sys.stderr.isatty() and run.client.list_keys(location.path("metadata"))):
+            return f"To list the secrets in a folder, run: {kv_command(run, 'list', location.name)}"
+    except ClientError:  # the token may lack permission to list
+        pass
+    return ""
+
+
+def kv_command(run: Invocation, subcommand: str, *arguments: str) -> str:
+    """Return a command line to suggest, for the same server and namespace. Its paths must include the mount."""
+    names = "address", "namespace", "ca-cert"
+    flags = [f"-{name}={run.flags.get_string(name)}" for name in names if run.flags.is_set(name)]
+    return shlex.join(["caveau", "kv", subcommand, *flags, *arguments])
+
+
 def _usable_mounts_hint(client: Client) -> str:
     """Return a hint that lists the KV mounts that the token can use, in case the mount was mistyped, or ""."""
     try:
@@ -96,6 +120,20 @@ def split_data_and_metadata(secret: Secret | None, path: str) -> tuple[dict[str,
     if not isinstance(data, dict | None) or not isinstance(metadata, dict):
         raise CommandError(f"The response for {path} is not from a KV secrets engine")
     return data, metadata
+
+
+def read_fields(
+    run: Invocation, location: KvLocation, version: int = 0, *, preflight: bool = False
+) -> tuple[dict[str, Any] | None, dict[str, Any]]:
+    """Return the data of a secret (None if it is missing or deleted) and the metadata of that version, if any."""
+    path = location.path("data")
+    query = {"version": version} if version and location.version == 2 else None
+    with run.on_error(f"Error reading {path}"):
+        secret = run.client.read(path, query, preflight=preflight)
+        response_data(secret)  # It rejects a response that -wrap-ttl has wrapped.
+    if secret is None:
+        return None, {}
+    return split_data_and_metadata(secret, path) if location.version == 2 else (secret.get("data"), {})
 
 
 def parse_versions(run: Invocation) -> list[str]:

@@ -9,10 +9,11 @@ from urllib.parse import unquote
 
 from ...common.text import printable
 from .. import mfa_prompt, terminal
-from ..client import APIError, ClientError
+from ..client import ClientError
 from ..command import ONE, Arity, Command, Group, Lazy
 from ..errors import CommandError
 from ..flags import Flag
+from ..identity_names import Kind, lookup_id
 from ..identity_output import (
     EXIT_INCOMPLETE,
     INVITATION_PAGE,
@@ -164,25 +165,8 @@ def offboard(run: Invocation) -> int:
     return print_removal(run, report, "Offboarded", "they")
 
 
-def _lookup_id(run: Invocation, kind: str, name: str) -> str:
-    """Return the ID of the entity or group with this name."""
-    client = client_without_wrapping(run)
-    try:
-        response = client.read(f"identity/{kind}/name/{name}", preflight=True)
-    except APIError as error:
-        # A damaged group makes the read fail, which must not prevent a revocation. The list has no groups.
-        if error.status == 500:
-            with suppress(ClientError):
-                listed = client.request_data("GET", f"identity/{kind}/id", query={"list": "true"})
-                for id_, info in listed.get("key_info", {}).items():
-                    if info["name"].lower() == name.lower():
-                        return str(id_)
-        raise
-    if response is None:
-        raise CommandError(
-            f'The {kind} "{name}" does not exist. To list the names, run: caveau list identity/{kind}/name'
-        )
-    return str(extract_data(run, response)["id"])
+def _lookup_id(run: Invocation, kind: Kind, name: str) -> str:
+    return lookup_id(client_without_wrapping(run), kind, name)
 
 
 def _call_entity_action(run: Invocation, action: str, body: dict[str, Any], description: str) -> dict[str, Any]:
@@ -274,8 +258,7 @@ _LOGIN_FLAGS = (
 
 USER = Group(
     "user",
-    "Adds, invites and offboards users, and manages passwords and sessions. NAME is the name of an "
-    "identity entity.\n"
+    "Manages users, their passwords and their sessions. NAME is the name of an identity entity.\n"
     "A session is a service token that belongs to the entity, together with its child tokens and "
     "leases.\nIf standard input is not a terminal, passwords are read from standard input, one per line.",
     (
@@ -317,7 +300,10 @@ USER = Group(
             summary="Change your password",
             flags=(Flag("keep-sessions", "bool", "Keep your other sessions and your passkeys."),),
         ),
+        Lazy("disable", "Block a user's logins and tokens", ".commands.user_accounts:DISABLE"),
+        Lazy("enable", "Let a disabled user log in again", ".commands.user_accounts:ENABLE"),
         Lazy("import", "Import users from Authelia", ".commands.user_import:IMPORT", in_client_file=False),
+        Lazy("list", "List users", ".commands.user_accounts:LIST"),
         Command(
             "lost-phone",
             lost_phone,
@@ -384,5 +370,6 @@ USER = Group(
             arity=Arity(0, 1),
             formats=True,
         ),
+        Lazy("show", "Show a user", ".commands.user_accounts:SHOW"),
     ),
 )

@@ -20,6 +20,7 @@ UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG)
 """The errors for a block that the disk cannot read. ext4 and XFS return the second one for a wrong checksum."""
 _CANNOT_SYNC_ERRNOS = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.EINVAL, errno.ENOTSUP, errno.EBADF)
 """Not failures of the disk: the path is write-only, its reader has already removed it, or the system cannot sync it."""
+_TMPFS_DIRECTORY = "/dev/shm"  # noqa: S108 - a file system in memory; the files are in a private folder
 
 
 def write_private(
@@ -114,3 +115,11 @@ def sync_data(descriptor: int) -> None:
         os.fdatasync(descriptor)
     else:
         sync(descriptor)
+
+
+def make_secret_directory() -> Path:
+    """Create a temporary directory that only this user can enter, in memory if possible. The caller deletes it."""
+    import tempfile
+
+    in_memory = os.access(_TMPFS_DIRECTORY, os.W_OK)
+    return Path(tempfile.mkdtemp(prefix="caveau-", dir=_TMPFS_DIRECTORY if in_memory else None))

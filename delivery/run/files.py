@@ -11,10 +11,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from ...common.host.files import write_private
+from ...common.host.files import make_secret_directory, write_private
 from .selection import FILE_SUFFIX
-
-_TMPFS_DIRECTORY = "/dev/shm"  # noqa: S108 - a file system in memory; the files are in a private folder
 
 
 class EnvFile:
@@ -74,11 +72,8 @@ def secret_files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
     The function returns the variables with their paths, such as ``PASSWORD_FILE`` for ``PASSWORD``.
     """
     import shutil
-    import tempfile
 
-    directory = Path(
-        tempfile.mkdtemp(prefix="caveau-", dir=_TMPFS_DIRECTORY if Path(_TMPFS_DIRECTORY).is_dir() else None)
-    )
+    directory = make_secret_directory()
 
     def present(variables: dict[str, str]) -> dict[str, str]:
         for name, value in variables.items():

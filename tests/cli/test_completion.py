@@ -1,4 +1,4 @@
-"""Shell completion of commands, flags, paths and policies, as bash invokes it."""
+"""Shell completion of commands, flags, paths and names, as bash invokes it."""
 
 from __future__ import annotations
 
@@ -93,6 +93,10 @@ def filled_server():
             client.adapter.post(f"v1/cubbyhole/{quote(name)}", json={"a": "b"})
         client.sys.enable_secrets_engine("kv", path="team/old")
         client.write("team/old/door", a="b")
+        client.sys.enable_auth_method("approle")
+        client.write("identity/machine", name="nas", grants={"secret/web/": "reader"})
+        client.write("identity/entity", name="mia")
+        client.write("identity/group", name="family")
         client.adapter.close()
         yield server
 
@@ -127,6 +131,18 @@ def tab(filled_server, monkeypatch):
         ("policy read ro", ["root"]),
         ("policy write app ro", []),
         ("token create -policy ro", ["root"]),
+        ("kv diff secret/wifi secret/wi", ["secret/wifi"]),
+        ("user offboard ", ["mia"]),
+        ("user add ", []),
+        ("user add -group=", ["-group=family"]),
+        ("grant add -user ", ["mia"]),
+        ("group add-member ", ["family"]),
+        ("group add-member family tom ", ["mia"]),
+        ("group add friends -user=m", ["-user=mia"]),
+        ("machine show ", ["nas"]),
+        ("machine add tv -read secret/wi", ["secret/wifi"]),
+        ("exec -secret=secret/wi", ["-secret=secret/wifi"]),
+        ("exec -- secret/wi", []),
     ],
 )
 def test_paths_and_policies_are_completed(tab, line, expected):

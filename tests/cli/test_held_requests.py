@@ -22,6 +22,7 @@ _VALUES = {"PATH": "secret/app", "KEY": "secret/app", "NAME": "mia", "TYPE": "us
 ARGUMENTS = {
     "write": "secret/data/app a=b",
     "patch": "secret/data/app a=b",
+    "app add": "-redirect-uri=https://wiki.example.com/callback -everyone wiki",
     "audit enable": "file file_path=discard",
     "agent generate-config": "-type=env-template -path=secret/app",
     "auth help": "other/",
@@ -30,6 +31,11 @@ ARGUMENTS = {
     "export": "exported",
     "grant add": "-user=mia secret/app",
     "grant remove": "-user=mia secret/app",
+    "group add": "friends",
+    "group add-member": "family mia",
+    "group remove": "family",
+    "group remove-member": "family mia",
+    "group show": "family",
     "kv destroy": "-versions=1 secret/app",
     "kv undelete": "-versions=1 secret/app",
     "kv rollback": "-version=1 secret/app",
@@ -61,6 +67,7 @@ ARGUMENTS = {
     "token revoke": "other",
     "transit import": "transit/keys/a AAAAAAAAAAAAAAAAAAAAAA==",
     "transit import-version": "transit/keys/a AAAAAAAAAAAAAAAAAAAAAA==",
+    "user import": "-yes users.yml",
     "user revoke-sessions": "-all mia",
 }
 """The arguments of the commands for which those from their usage do not lead to a request."""
@@ -96,7 +103,8 @@ def prepare(api):
         api.write(f"sys/{path}", {"type": type_})
     for type_ in ("ssh", "transit"):
         api.write(f"sys/mounts/{type_}", {"type": type_})
-    api.write("identity/user", {"name": "mia"})
+    family = api.write("identity/group", {"name": "family"}).data["id"]
+    api.write("identity/user", {"name": "mia", "group_ids": [family]})
     api.write("auth/token/roles/job", {"allowed_entity_aliases": "job"})
     tokens = {}
     for name, controlled in HELD.items():
@@ -109,6 +117,7 @@ def prepare(api):
 
 def write_files(folder):
     (folder / "app.env").write_text("A=c\n")
+    (folder / "users.yml").write_text("users:\n  tom:\n    password: unknown\n")
     (folder / "policy.hcl").write_text('path "a" { capabilities = ["read"] }')
     (folder / "configuration").mkdir()
     (folder / "configuration/policies.yaml").write_text("sys/policies/acl/new:\n  policy: '# empty'\n")
@@ -145,6 +154,8 @@ def test_a_command_shows_the_wrapping_token_or_fails(caveau, held, monkeypatch, 
     api, tokens = held
     write_files(tmp_path)
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("VISUAL", "sed -i s/b/c/")
+    monkeypatch.setattr("caveau.common.host.files._TMPFS_DIRECTORY", str(tmp_path))
     monkeypatch.setenv("VAULT_ADDR", api.server.address)
     if name == "run":
         caveau = run_in_new_process

@@ -29,7 +29,11 @@ def test_similar_commands_are_suggested(typed: str, commands: list[str]) -> None
 def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
     result = caveau("kv", "gte", "secret/a")
     assert (result.code, result.out) == (1, "")
-    assert result.err.endswith("\n\nUnknown command: caveau kv gte\nDid you mean: caveau kv get\n")
+    assert result.err.startswith("Unknown command: caveau kv gte\nDid you mean: caveau kv get\n")
+
+
+def test_a_mistyped_flag_gets_a_suggestion(caveau: Runner) -> None:
+    assert caveau("kv", "get", "-feild=a", "secret/a").err.endswith("-feild\nDid you mean: -field\n")
 
 
 @pytest.mark.parametrize(

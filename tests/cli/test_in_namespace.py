@@ -39,7 +39,10 @@ kv delete shop/db => Success
 kv undelete -versions=4 shop/db => Success
 kv destroy -versions=2 shop/db => Success
 kv get -field=USER shop/db => ^ann
+kv history shop/db => added PORT
+kv diff shop/db => PORT +added
 kv copy shop/db shop/copy => Success
+kv edit shop/copy => version +5
 kv move shop/copy shop/a/b => Success
 kv list shop => a/\ndb
 kv scan shop => a/b\ndb
@@ -75,6 +78,22 @@ auth help userpass => username
 user add -policy=reader ann => (?P<link>http\S+/invitation/\S+)
 user accept {link} < first => -namespace=team/
 user reset-password -ask-password ann < second => Success
+user disable ann => Success
+user list => ann +disabled
+user enable ann => Success
+group add family => Success
+group add-member family ann => Success
+user show ann => Groups +family
+group list => family +1
+app add wiki -redirect-uri=https://wiki.example.com/callback -group=family => wiki
+app update wiki -everyone => wiki
+app show wiki => everyone
+app list => wiki
+app remove wiki => wiki
+3 user import -dry-run - < {{"users":{{"tom":{{"password":"unknown"}}}}}} => tom
+group remove-member family ann => Success
+group show family => Members +none
+group remove family => Success
 grant add -user=ann shop/a/ => shop/a/
 grant list => shop/a/ .*ann
 who-can shop/data/db => ann
@@ -283,6 +302,7 @@ def test_every_command_works_in_a_namespace_or_says_that_it_cannot(team, caveau,
         return [caveau(name, "list").out for name in ("secrets", "auth", "policy", "namespace")]
 
     before = root_namespace()
+    monkeypatch.setenv("VISUAL", "sed -i s/PORT/OTHER/")
     team.run(ADMINISTRATOR)
     run_long_lived_commands(team, tmp_path)
     with monkeypatch.context() as as_user:

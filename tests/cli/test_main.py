@@ -23,17 +23,22 @@ def test_version(caveau: Runner, argv: list[str]) -> None:
     assert caveau(*argv) == (0, f"Caveau v{__version__}\n", "")
 
 
-@pytest.mark.parametrize("argv", [[], ["zz"], ["-zz"], ["help"], ["-version", "x"], ["zz", "-h"]])
+@pytest.mark.parametrize("argv", [[], ["-zz"], ["-version", "x"]])
 def test_no_such_command_shows_the_commands_and_is_127(caveau: Runner, argv: list[str]) -> None:
     result = caveau(*argv)
     assert (result.code, result.out) == (127, "")
     assert result.err.startswith("Usage: caveau <command> [args]")
 
 
-def test_an_unknown_command_is_named_below_the_others(caveau: Runner) -> None:
-    assert caveau("zz").err.endswith("\n\nUnknown command: caveau zz\n")
-    assert caveau("kv", "zz", "secret/a").err.endswith("\n\nUnknown command: caveau kv zz\n")
-    assert "Unknown command" not in caveau("kv").err
+@pytest.mark.parametrize("argv", [["zz"], ["zz", "-h"], ["help", "zz"]])
+def test_an_unknown_command_is_named_without_the_help_page(caveau: Runner, argv: list[str]) -> None:
+    assert caveau(*argv) == (127, "", "Unknown command: caveau zz\nTo list the commands, run: caveau help\n")
+
+
+@pytest.mark.parametrize("words", [[], ["kv"], ["kv", "get"], ["auth", "help"]])
+def test_help_is_a_command(caveau: Runner, words: list[str]) -> None:
+    result = caveau("help", *words)
+    assert (result.code, result.out.startswith(" ".join(["Usage: caveau", *words]))) == (0, True)
 
 
 @pytest.mark.parametrize("flag", ["-h", "-help", "--help"])

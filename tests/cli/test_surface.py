@@ -49,6 +49,8 @@ CAVEAU_ONLY_COMMANDS = {
     "machine add", "machine join", "machine list", "machine new-code", "machine remove", "machine show",
     "machine manifests", "machine set-aside", "machine tune",
     "sync",
+    "group add", "group add-member", "group list", "group remove", "group remove-member", "group show",
+    "kv diff", "kv edit", "kv history", "user disable", "user enable", "user list", "user show",
     "user accept", "user add", "user change-password", "user lost-phone", "user offboard", "user reset-password",
     "user revoke-sessions", "user sessions",
 }  # fmt: skip

@@ -180,8 +180,26 @@ def test_an_invalid_or_conflicting_generated_field_writes_nothing(caveau: Runner
     assert (code, stub.requests, "hunter2" in errors) == (1, [], False)
 
 
-@pytest.mark.parametrize("command", ["put", "patch"])
-def test_generate_after_the_path_is_not_stored_as_a_field(caveau: Runner, command: str) -> None:
+@pytest.mark.parametrize(
+    ("command", "flag"), [("put", "-generate=PW"), ("put", "--cas=0"), ("patch", "-remove-data=TZ")]
+)
+def test_a_flag_after_the_path_is_not_stored_as_a_field(caveau: Runner, command: str, flag: str) -> None:
     with serving(MOUNT, WRITTEN) as stub:
-        code, _, errors = run(caveau, stub, "kv", command, "secret/app", "-generate=PW")
-    assert (code, stub.requests, "before the path" in errors) == (1, [], True)
+        code, _, errors = run(caveau, stub, "kv", command, "secret/app", "a=1", flag)
+    assert (code, stub.requests, "before the arguments" in errors) == (1, [], True)
+
+
+@pytest.mark.parametrize(
+    "arguments", ["secret/app cas=0", "secret/app -Xmx=1g", "secret/app -format=json", "-- secret/app -cas=0"]
+)
+def test_other_fields_that_resemble_flags_are_stored(caveau: Runner, arguments: str) -> None:
+    name, value = arguments.split()[-1].split("=")
+    with serving(MOUNT, WRITTEN) as stub:
+        assert run(caveau, stub, "kv", "put", *arguments.split())[0] == 0
+    assert stub.requests[-1].body["data"] == {name: value}
+
+
+def test_a_similar_field_is_suggested(caveau: Runner) -> None:
+    with serving(MOUNT, CURRENT) as stub:
+        code, _, errors = run(caveau, stub, "kv", "get", "-field=USER", "secret/app")
+    assert (code, errors) == (1, 'Field "USER" not present in map\nDid you mean: user\n')

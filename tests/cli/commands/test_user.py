@@ -77,7 +77,7 @@ def test_offboard_has_its_own_exit_code_if_something_remains(run_as):
     entity = run_as("root", "write -field=id identity/entity name=bob")
     run_as("root", f"write identity/entity-alias name=bob mount_accessor={accessor} canonical_id={entity}")
     assert "login bob at auth/ldap/: remove the account" in run_as("root", "user offboard bob", code=3)
-    assert 'The entity "bob" does not exist' in run_as("root", "user offboard bob", code=2)
+    assert 'The user "bob" does not exist' in run_as("root", "user offboard bob", code=2)
 
 
 def test_a_user_whose_group_is_damaged_is_found_in_the_list(caveau):
