@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import sys
@@ -88,9 +89,13 @@ def _edit_until_saved(
     """Return the saved fields, or None if there was nothing to save, and the response. Raises CommandError."""
     can_prompt = sys.stdin.isatty() and not run.flags.get_bool("non-interactive")
     while True:
+        os.utime(draft.file, (0, 0))
         run_editor(command, draft.file)
         try:
             edited = draft.read()
+            # After a conflict, the file differs from the secret even if the user has quit without saving.
+            if edited is not None and not draft.file.stat().st_mtime:
+                raise CommandError("Nothing was saved, because you have not saved the file.", 1)
             return edited, None if edited is None else _save(run, location, draft, edited)
         except CommandError as error:
             if str(error):
@@ -109,8 +114,9 @@ def _wants_to_continue() -> bool:
 def _save(run: Invocation, location: KvLocation, draft: _Draft, edited: dict[str, Any]) -> Secret | None:
     path = location.path("data")
     with run.on_error(f"Error writing data to {path}"):
-        if location.version == 1:  # It has no check-and-set, so only a write between these two requests is missed.
-            _reject_conflict(run, location, draft, edited)
+        # Check-and-set misses a deletion, and a new secret that has the same version number.
+        _reject_conflict(run, location, draft, edited)
+        if location.version == 1:  # It has no check-and-set, so a write between these two requests is missed.
             return run.client.write(path, edited)
         try:
             return run.client.write(path, {"data": edited, "options": {"cas": draft.version}})

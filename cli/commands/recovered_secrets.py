@@ -11,6 +11,8 @@ from ..errors import CommandError
 from ..invocation import Invocation
 from .kv_mount import lookup_mount
 
+_DEFAULT_MAX_VERSIONS = 10
+
 
 def write_recovered(run: Invocation, secrets: Iterable[tuple[str, str, dict[str, Any]]]) -> None:
     """Write each secret, given as its KV version, API path and data. Raises CommandError if any was skipped."""
@@ -39,20 +41,21 @@ def _may_destroy_value(client: Client, kv_version: str, path: str, data: dict[st
         current = _read(client, path)
         if kv_version != "2":
             return bool(current) and current != data
-        # A deleted version has no data here, but can be undeleted until it is destroyed.
-        has_value = bool(current) and not (current.get("metadata") or {}).get("destroyed")
-        return has_value and current.get("data") != data and _keeps_one_version(client, path)
+        return bool(current) and current.get("data") != data and _prunes_last_value(client, path)
     except APIError as error:
         if error.status != 403:
             raise
         return True
 
 
-def _keeps_one_version(client: Client, path: str) -> bool:
+def _prunes_last_value(client: Client, path: str) -> bool:
+    """Return whether another version would displace the newest one that can still be read or undeleted."""
     mount = lookup_mount(client, path)[0]
-    key = path.removeprefix(f"{mount}/data/")
-    limits = [_read(client, each).get("max_versions") or 0 for each in (f"{mount}/metadata/{key}", f"{mount}/config")]
-    return max(limits) == 1  # The higher limit applies, and 0 means that none is set.
+    metadata = _read(client, f"{mount}/metadata/{path.removeprefix(f'{mount}/data/')}")
+    # The higher limit applies, and 0 means that none is set.
+    limit = max(each.get("max_versions") or 0 for each in (metadata, _read(client, f"{mount}/config")))
+    versions = [int(number) for number, each in (metadata.get("versions") or {}).items() if not each.get("destroyed")]
+    return bool(versions) and max(versions) + (limit or _DEFAULT_MAX_VERSIONS) <= metadata["current_version"] + 1
 
 
 def _read(client: Client, path: str) -> dict[str, Any]:

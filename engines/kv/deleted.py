@@ -242,7 +242,7 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
                 await self._remove(req.storage, retained)
 
         await caller.send("delete", self.metadata_path(p.path), handler=purge)
-        if not records and await deleted_access.is_visible_folder(req.storage, f"{p.path}/", caller):
+        if not records and await deleted_access.is_visible_folder(req.storage, paths.folder_prefix(p.path), caller):
             raise InvalidRequest(f"{p.path} is a folder of deleted secrets: list it, and purge each secret in it")
         if covered == records:
             return None

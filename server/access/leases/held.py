@@ -40,7 +40,7 @@ def removes_credential(route: Route) -> bool:
     """Return whether an ``external`` route deletes a credential, or invalidates it by replacing it."""
     segments = route.template.split("/")
     is_rotation = any(segment.startswith("rotate") or segment == "check-in" for segment in segments)
-    adopts_account = bool(route.exists) and segments[0] in _MANAGED_ACCOUNTS
+    adopts_account = segments[0] in _MANAGED_ACCOUNTS and segments[-1] != "key"  # which only issues another key
     return route.op == "delete" or is_rotation or adopts_account
 
 

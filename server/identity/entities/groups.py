@@ -158,12 +158,19 @@ class GroupRoutes(RouteGroup):
         added, removed = set(p.add_member_entity_ids), set(p.remove_member_entity_ids)
         if added & removed:
             raise InvalidRequest("an entity cannot be both added and removed")
-        members = added.union(await self.identity.groups.members(self.identity.view(req), group.id)) - removed
+        current = set(await self.identity.groups.members(self.identity.view(req), group.id))
+        await self._require_entities(req, removed - current)  # A name in place of an ID must not look like a removal.
+        members = (current | added) - removed
         # A rule that restricts member_entity_ids does not name the other two parameters, and must still apply.
         others = {name: value for name, value in req.data.items() if name not in _MEMBER_CHANGES}
         if not allows_parameters(req, others | {"member_entity_ids": sorted(members)}):
             raise PermissionDenied("permission denied: your policies do not allow the resulting member_entity_ids")
         return members
+
+    async def _require_entities(self, req: CoreRequest, ids: set[str]) -> None:
+        for id_ in sorted(ids):
+            if await self.identity.entities.get(self.identity.view(req), id_) is None:
+                raise MultipleErrors(f'invalid entity ID "{id_[:64]}"')
 
     async def _set_member_entities(self, req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
         """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""
@@ -172,9 +179,7 @@ class GroupRoutes(RouteGroup):
         if members == entity_ids and group.modify_index > 1:
             members = await identity.groups.effective_members(self._other_sides, group.id)
         await self.requirements.release_members(req, group, members - entity_ids)
-        for id_ in sorted(entity_ids - members):
-            if await identity.entities.get(view, id_) is None:
-                raise MultipleErrors(f'invalid entity ID "{id_[:64]}"')
+        await self._require_entities(req, entity_ids - members)
         await identity.groups.set_members(view, group.id, members, entity_ids)
 
     async def _set_member_groups(self, req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:

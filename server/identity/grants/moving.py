@@ -88,6 +88,8 @@ class GrantMove:
 
         ``deleted`` has the times of the deletions by the old name.
         """
+        if self._req.namespace.path:  # The policies of its ancestors apply too, and are out of reach here.
+            return True
         no_grants = MountGrants((), self._old_uuid)
         places = (Place(each.mount, each.path, no_grants) for each in (self._source, self._target))
         try:

@@ -115,10 +115,25 @@ def test_a_syntax_error_returns_to_the_edited_file(caveau, api, path, editor, dr
 def test_a_conflict_loses_neither_change(caveau, api, path, editor, mount):
     path = path.replace("secret", mount)
     store(api, path, mine="old", theirs="1", both="old")
-    editor(f'sed -i s/old/new/ "$1"; {other_write(path, "mine=old theirs=2 both=2")}', "true")
+    editor(f'sed -i s/old/new/ "$1"; {other_write(path, "mine=old theirs=2 both=2")}', 'touch "$1"')
     result = caveau("kv", "edit", path, typed="y\n")
     assert (result.code, "You both changed both." in result.err) == (0, True)
     assert stored(api, path) == {"mine": "new", "theirs": "2", "both": "new"}
+
+
+def test_quitting_without_saving_after_a_conflict_keeps_the_other_value(caveau, api, path, editor, drafts):
+    store(api, path, pw="old")
+    editor(f'sed -i s/old/new/ "$1"; {other_write(path, "pw=theirs")}', "true")
+    assert caveau("kv", "edit", path, typed="y\nn\n").code == 1
+    assert stored(api, path) == {"pw": "theirs"}
+    assert [json.loads(file.read_text()) for file in drafts.glob("*/*")] == [{"pw": "new"}]
+
+
+def test_a_new_secret_with_the_same_version_number_is_a_conflict(caveau, api, path, editor):
+    store(api, path, pw="leaked", note="old")
+    delete = f"{shlex.quote(sys.executable)} -m caveau kv metadata delete {path} >/dev/null"
+    editor(f'sed -i s/old/new/ "$1"; {delete}; {other_write(path, "pw=rotated")}')
+    assert (caveau("kv", "edit", path).code, stored(api, path)) == (2, {"pw": "rotated"})
 
 
 def test_an_unsaved_edit_is_kept_with_the_command_that_saves_it(caveau, api, path, editor):

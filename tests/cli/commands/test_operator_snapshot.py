@@ -268,6 +268,11 @@ def test_only_force_replaces_a_value_that_the_server_would_not_keep(caveau, file
             version = server.write("kv-v2/data/app", {"data": {"value": "current"}})["data"]["version"]
             server.write(f"kv-v2/{removal}/app", {"versions": [version]})
             assert recover("kv-v2/app").code == code
+        server.write("kv-v2/metadata/app", {"max_versions": 2})
+        for value in ("last", "mistake"):
+            version = server.write("kv-v2/data/app", {"data": {"value": value}})["data"]["version"]
+        server.write("kv-v2/destroy/app", {"versions": [version]})
+        assert recover("kv-v2/app").code == 2
 
 
 def test_a_secret_that_requires_cas_can_be_written_back(caveau, files):

@@ -345,8 +345,9 @@ async def test_every_server_but_a_dev_server_keeps_secrets_and_mounts_for_30_day
 
 async def test_purging_a_folder_fails_but_purging_nothing_does_not(server):
     await delete_each(server, "one")
-    with pytest.raises(InvalidRequest, match="is a folder"):
-        await server.call("delete", "kv-v2/deleted/team")
+    for folder in ("team", "team/"):
+        with pytest.raises(InvalidRequest, match="is a folder"):
+            await server.call("delete", f"kv-v2/deleted/{folder}")
     await server.policy("purger", 'path "kv-v2/*" { capabilities = ["delete"] }')
     await server.call("delete", "kv-v2/deleted/team", token=await server.token(["purger"]))  # who may not list it
     for _ in range(2):

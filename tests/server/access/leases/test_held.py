@@ -123,12 +123,9 @@ class AccountEngine(Engine):
     @update("check-in", external=True)
     @update("account", external=True)
     @update("roleset/app/key", external=True)
-    @update("static-roles/app", exists="role_exists", external=True)
+    @update("static-roles/app", "static-roles/app/import", external=True)
     async def change(self, req: Request, p: NoParams) -> None:
         """Change an account in another system."""
-
-    async def role_exists(self, req: Request, p: NoParams) -> bool:
-        return False
 
 
 async def test_an_engine_creates_accounts_but_neither_deletes_nor_rotates_them(copy):
@@ -136,10 +133,8 @@ async def test_an_engine_creates_accounts_but_neither_deletes_nor_rotates_them(c
     await enable(copy.server.tenant, MountEntry.new("cloud/", "account"))
     await copy.server.call("update", "cloud/account")
     await copy.server.call("update", "cloud/roleset/app/key")
-    for op, path in (
-        ("delete", "account"),
-        *(("update", each) for each in ("rotate-root", "check-in", "static-roles/app")),
-    ):
+    changes = ("rotate-root", "check-in", "static-roles/app", "static-roles/app/import")
+    for op, path in (("delete", "account"), *(("update", each) for each in changes)):
         with pytest.raises(InvalidRequest, match=HOLD):
             await copy.server.call(op, f"cloud/{path}")
 

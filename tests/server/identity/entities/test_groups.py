@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import InvalidRequest, MultipleErrors, NotFound, PermissionDenied
 from caveau.tests.server.damaging import forget
 
 
@@ -201,3 +201,12 @@ async def test_the_members_of_a_lost_group_do_not_break_the_list(server):
     await forget(server, f"identity/group/{lost}")
     listed = (await server.call("list", "identity/group/id")).data["key_info"]
     assert {id_: info["num_member_entities"] for id_, info in listed.items()} == {kept: 1}
+
+
+async def test_removing_a_member_by_name_fails_but_removing_them_twice_does_not(server):
+    ann = await server.entity("ann")
+    await server.group("family", member_entity_ids=[ann])
+    with pytest.raises(MultipleErrors, match="invalid entity ID"):
+        await server.write("group/name/family", remove_member_entity_ids=["ann"])
+    for _ in range(2):
+        await server.write("group/name/family", remove_member_entity_ids=[ann])

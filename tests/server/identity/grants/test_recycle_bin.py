@@ -215,3 +215,13 @@ async def test_grants_in_a_disabled_mount_are_not_hidden(server, ann):
     assert not (await server.call("read", "sys/grants/entity/name/ann")).warnings
     await disable(server)
     assert "disabled mounts" in (await server.call("read", "sys/grants/entity/name/ann")).warnings[0]
+
+
+async def test_deleted_secrets_stay_in_a_namespace_whose_ancestors_may_have_policies_for_it(server):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/mounts/v2", {"type": "kv-v2"})
+    for name in ("wifi", "bank"):
+        await server.call("update", f"team/v2/data/family/{name}", {"data": {"v": "1"}})
+    await server.call("delete", "team/v2/metadata/family/bank")
+    moved = await server.call("update", "team/sys/move", {"from": "v2/family/", "to": "v2/home/"})
+    assert "Deleted secrets that stay" in moved.warnings[0]
