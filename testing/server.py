@@ -379,7 +379,7 @@ class Server:
 
     @contextlib.contextmanager
     def failing(
-        self, status: int | Sequence[int] = 503, path: str = "*", times: int | None = None, *,
+        self, status: int | Sequence[int | Mapping[str, Any]] = 503, path: str = "*", times: int | None = None, *,
         method: str | Sequence[str] | None = None, body: Any = None, headers: Mapping[str, str | int] | None = None,
     ) -> Iterator[None]:  # fmt: skip
         """Make requests fail with ``status``, or only the first ``times`` of them. ``path`` is the path of a secret as
@@ -387,7 +387,9 @@ class Server:
         or several, and POST also matches PUT. ``body`` is sent as JSON, unless it is a string. If no request has
         matched at the end of the block, an ``UnusedFaultWarning`` is issued.
 
-        With a list as ``status``, each request gets the next one, and those after the last succeed."""
+        With a list as ``status``, each request gets the next step, and those after the last succeed. The step 200 is
+        a success, which the server handles as usual. A step such as ``{"status": 429, "headers": {...}}`` has its own
+        ``headers`` or ``body``."""
         response = {"status": status, "body": body, "headers": None if headers is None else dict(headers)}
         with self._inject_fault({**response, "path": path, "method": method, "times": times}):
             yield

@@ -87,8 +87,9 @@ def test_a_fault_can_be_the_page_of_a_proxy(caveau):
     [
         {"status": 200}, {"body": "no status"}, {"status": 503, "method": 7}, {"status": 503, "headers": ["a"]},
         {"status": 503, "headers": {"A": "b\r\nC: d"}}, {"status": 503, "headers": {"A b": "c"}},
-        {"status": 503, "headers": {"content-length": "1"}}, {"status": []}, {"status": [500, 200]},
-        {"status": [500, "x"]}, {"status": [500, 429], "times": 1},
+        {"status": 503, "headers": {"content-length": "1"}}, {"status": []}, {"status": [500, 204]},
+        {"status": [500, "x"]}, {"status": [500, 429], "times": 1}, {"status": [{"headers": {"A": "b"}}]},
+        {"status": [{"status": 500, "delay": 1}]}, {"status": [{"status": 500, "headers": {"A": "b\r\nC: d"}}]},
     ],
 )  # fmt: skip
 def test_a_fault_that_cannot_be_sent_is_rejected(caveau, fault):
@@ -127,6 +128,40 @@ def test_a_list_of_statuses_is_sent_in_order_and_must_be_used_up(caveau):
         assert [outcome(caveau) for _ in range(3)] == [500, 429, 200]
     with pytest.warns(UnusedFaultWarning, match="only 1 of 2 requests"), caveau.failing([500, 429]):
         assert outcome(caveau) == 500
+
+
+@pytest.mark.parametrize("shared", [{}, {"headers": {"Retry-After": 3}}, {"body": {"errors": ["busy"]}}], ids=str)
+def test_a_success_between_failures_is_a_real_response(caveau, shared):
+    with caveau.failing([500, 200, 429], **shared):
+        first, success, last = (send(caveau, "POST", "secret/data/order", json=ORDER) for _ in range(3))
+    assert (first.status_code, last.status_code) == (500, 429)
+    assert (success.json()["data"]["version"], success.headers.get("Retry-After")) == (1, None)
+    assert last.headers.get("Retry-After") == ("3" if "headers" in shared else None)
+    assert (last.json()["errors"] == ["busy"]) == ("body" in shared)
+
+
+def test_each_step_has_its_own_headers_and_body(caveau):
+    steps = [
+        {"status": 429, "headers": {"Retry-After": 1}},
+        {"status": 200, "headers": {"Retry-After": 2}},
+        {"status": 200, "body": "Log in"},
+        503,
+    ]
+    with caveau.failing(steps, headers={"Retry-After": 9}):
+        responses = [send(caveau, "GET", "sys/mounts") for _ in range(5)]
+    assert [(each.status_code, each.headers.get("Retry-After")) for each in responses] == [
+        (429, "1"), (200, "2"), (200, None), (503, "9"), (200, None),
+    ]  # fmt: skip
+    assert ("secret/" in responses[1].json()["data"], responses[2].text) == (True, "Log in")
+
+
+def test_only_a_failure_has_the_body_of_an_error(caveau):
+    with caveau.failing(200, headers={"A": "b"}):
+        assert "secret/" in send(caveau, "GET", "sys/mounts").json()["data"]
+    with caveau.failing(307, headers={"Location": "/v1/sys/health"}):
+        assert send(caveau, "GET", "sys/mounts", allow_redirects=False).text == ""
+    with caveau.failing([200, 200], body="Log in"):
+        assert [send(caveau, "GET", "sys/mounts").text for _ in range(2)] == ["Log in"] * 2
 
 
 def test_a_hidden_fault_is_reported_as_unused(caveau):

@@ -207,6 +207,7 @@ class DevControl:
             if effect.drop == "request":
                 drop_connection(request)
             response = await inner(request) if effect.response is None else effect.response
+            response.headers.update(effect.headers)
             if effect.drop == "response":
                 drop_connection(request)
             return response

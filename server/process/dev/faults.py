@@ -22,9 +22,18 @@ if TYPE_CHECKING:
 
 _MAX_DELAY_SECONDS = 60.0
 _FIELDS = ("path", "method", "status", "body", "headers", "delay", "drop", "times")
+_STEP_FIELDS = ("status", "body", "headers")
 _DROPS = ("", "response", "request")  # A later one prevents the earlier ones.
 _DEFAULT_BODY = {"errors": ["this failure was injected by a test"]}
 _HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+
+
+class Step(NamedTuple):
+    """The response to one request. If ``body`` is None, the server handles the request, and adds the ``headers``."""
+
+    status: int
+    body: bytes | None
+    headers: Mapping[str, str]
 
 
 @record_class(slots=True)
@@ -32,13 +41,11 @@ class Fault:
     """An injected fault for the requests that match ``path``."""
 
     path: str
-    statuses: tuple[int, ...]  # for successive requests; a single one is repeated, and none means a normal response
+    steps: tuple[Step, ...]  # for successive requests; a single one is repeated, and none means a normal response
     delay: float  # seconds
     drop: str  # what is lost when the connection is dropped: "request" or "response"; empty to keep the connection
     times: int  # number of requests to affect; negative for no limit
     methods: frozenset[str]  # empty for all
-    body: bytes
-    headers: Mapping[str, str]
     triggered: int = 0  # number of requests affected so far
 
     def applies_to(self, request: HttpRequest, api_path: str, secret_path: str | None) -> bool:
@@ -56,55 +63,78 @@ class Fault:
         try:
             path, status, delay = str(spec.get("path", "*")), spec.get("status"), _seconds(spec.get("delay", 0))
             is_sequence = isinstance(status, list)
-            statuses = tuple(map(int, status if is_sequence else [status] if status else []))
-            times, drop = int(spec.get("times", len(statuses) if is_sequence else -1)), spec.get("drop", "")
+            steps = _parse_steps(spec)
+            times, drop = int(spec.get("times", len(steps) if is_sequence else -1)), spec.get("drop", "")
         except AttributeError, TypeError, ValueError:
             raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
         if unknown := spec.keys() - _FIELDS:
             raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are {', '.join(_FIELDS)}")
-        if is_sequence and (not statuses or "times" in spec):
+        if is_sequence and (not steps or "times" in spec):
             raise InvalidRequest("a list as status must have one for each request, and cannot be combined with times")
-        has_own_response = "body" in spec or "headers" in spec
-        if has_own_response and not (statuses and all(200 <= each <= 599 for each in statuses)):
-            raise InvalidRequest("body and headers need a status between 200 and 599")
-        if not has_own_response and not all(400 <= each <= 599 for each in statuses):
-            raise InvalidRequest("status must be between 400 and 599, unless the fault has a body or headers")
         if not 0 <= delay <= _MAX_DELAY_SECONDS:
             raise InvalidRequest(f"delay must be between 0 and {_MAX_DELAY_SECONDS:g} seconds")
         if drop not in _DROPS:
             raise InvalidRequest('drop must be "request" or "response"')
         path = path.removeprefix("/").removeprefix("v1/")
-        methods, headers = _parse_methods(spec.get("method", [])), _parse_headers(spec.get("headers", {}))
-        body = spec.get("body", _DEFAULT_BODY)
-        text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"))
-        return cls(path, statuses, delay, drop, times, methods, text.encode(), headers)
+        return cls(path, steps, delay, drop, times, _parse_methods(spec.get("method", [])))
+
+
+def _parse_steps(spec: Mapping[str, Any]) -> tuple[Step, ...]:
+    """Parse the ``status``, ``body`` and ``headers`` of a fault."""
+    status = spec.get("status")
+    shared = {name: spec[name] for name in ("body", "headers") if name in spec}
+    if not isinstance(status, list):
+        if not shared and status and not 400 <= int(status) <= 599:
+            raise InvalidRequest("status must be between 400 and 599, unless the fault has a body or headers")
+        return (_parse_step({"status": status or 0, **shared}),) if status or shared else ()
+    steps = [step if isinstance(step, dict) else {"status": step} for step in status]
+    # The shared body and headers describe the failures, and not a success between them. A list without any other
+    # status can only mean them for its 200s, as for a proxy's login page.
+    successes = [int(step.get("status", 0)) == 200 for step in steps]
+    return tuple(
+        _parse_step(step if is_success and not all(successes) else shared | step)
+        for step, is_success in zip(steps, successes, strict=True)
+    )
+
+
+def _parse_step(spec: Mapping[str, Any]) -> Step:
+    if unknown := spec.keys() - _STEP_FIELDS:
+        raise InvalidRequest(f"unknown field {min(unknown)} in a step: valid fields are {', '.join(_STEP_FIELDS)}")
+    status, headers = int(spec.get("status", 0)), _parse_headers(spec.get("headers", {}))
+    if not 200 <= status <= 599:
+        raise InvalidRequest("a step, a body or headers need a status between 200 and 599")
+    if status == 200 and "body" not in spec:
+        return Step(status, None, headers)
+    if status < 400 and spec.keys() == {"status"}:
+        raise InvalidRequest(f"the status {status} needs a body or headers. To let a request succeed, use 200")
+    body = spec.get("body", _DEFAULT_BODY if status >= 400 else "")
+    text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"))
+    return Step(status, text.encode(), headers)
 
 
 class Effect(NamedTuple):
-    """What happens to one request. Without a ``response``, the server handles it."""
+    """What happens to one request. Without a ``response``, the server handles it. Either way, ``headers`` are added."""
 
     delay: float
     drop: str
     response: HttpResponse | None
+    headers: Mapping[str, str]
 
 
 def trigger(faults: Sequence[Fault]) -> Effect:
     """Combine the faults that apply to a request, and count it for those that the client will notice.
 
-    Delays add up, but a request has only one outcome: a dropped request, a dropped response, or else the last status.
+    Delays add up, but a request has only one outcome: a dropped request, a dropped response, or else the last step.
     The other faults remain for later requests.
     """
-    outcomes = [fault for fault in reversed(faults) if fault.drop or fault.statuses]
+    outcomes = [fault for fault in reversed(faults) if fault.drop or fault.steps]
     outcome = max(outcomes, key=lambda fault: _DROPS.index(fault.drop), default=None)
-    response = None
-    if outcome is not None and outcome.statuses:
-        response = HttpResponse(
-            outcome.statuses[outcome.triggered % len(outcome.statuses)], outcome.body, outcome.headers
-        )
-    used = [fault for fault in faults if fault is outcome or not (fault.drop or fault.statuses)]
+    step = outcome.steps[outcome.triggered % len(outcome.steps)] if outcome and outcome.steps else Step(200, None, {})
+    response = None if step.body is None else HttpResponse(step.status, step.body)
+    used = [fault for fault in faults if fault is outcome or not (fault.drop or fault.steps)]
     for fault in used:
         fault.triggered += 1
-    return Effect(sum(fault.delay for fault in used), outcome.drop if outcome else "", response)
+    return Effect(sum(fault.delay for fault in used), outcome.drop if outcome else "", response, step.headers)
 
 
 def _same_method(method: str) -> str:
