@@ -2,7 +2,10 @@
 
 import { after, afterEach } from "node:test";
 import { fixtureFlags } from "./environment.js";
+import { checkRunner } from "./runner.js";
 import { Server } from "./server.js";
+
+checkRunner("node --test");
 
 export const caveau = await Server.start(...fixtureFlags());
 

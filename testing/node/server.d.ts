@@ -3,6 +3,8 @@ type Work<T> = () => T | Promise<T>;
 type AuthOptions = { policies?: string[]; claims?: Record<string, unknown>; mount?: string };
 /** The requests that a fault affects. `POST` also matches `PUT`. */
 type Selection = { path?: string; method?: string | string[]; times?: number };
+/** A response. With the status 200 and no `body`, the server handles the request, and adds the `headers`. */
+type Step = { status: number; body?: unknown; headers?: Record<string, string | number> };
 
 /** A request as the server has received it. */
 export type ReceivedRequest = {
@@ -52,9 +54,10 @@ export class Server {
   /**
    * While `work` runs, fail requests for `path` with `status`, at most `times` times. `path` is the path of a secret as
    * for `seed`, or an API path, and `*` is a wildcard. If no request matches, an `UnusedFaultWarning` is emitted.
-   * `body` is sent as JSON, unless it is a string. With a list as `status`, each request gets the next one.
+   * `body` is sent as JSON, unless it is a string. With a list as `status`, each request gets the next step.
+   * `body` and `headers` then apply to each step that has none of its own, unless its status is 200.
    */
-  failing<T>(fault: Selection & { status?: number | number[]; body?: unknown; headers?: Record<string, string | number> }, work: Work<T>): Promise<T>;
+  failing<T>(fault: Selection & Omit<Step, "status"> & { status?: number | (number | Step)[] }, work: Work<T>): Promise<T>;
   /** While `work` runs, delay the responses for `path` by `seconds`, at most `times` times. */
   slow<T>(fault: Selection & { seconds: number | string }, work: Work<T>): Promise<T>;
   /** While `work` runs, close the connection instead of responding. With `processed`, the request takes effect first. */

@@ -148,7 +148,7 @@ def test_scenarios_have_at_most_ten_lines():
 @pytest.mark.slow
 def test_the_scenarios_for_node(example):
     status, output = example(["node", "--test", "--test-reporter=tap", "scenarios.test.mjs", "env.test.mjs"], "")
-    assert (status, "# pass 12" in output) == (0, True), output
+    assert (status, "# pass 13" in output) == (0, True), output
 
 
 JEST_WITH_TLS = """
@@ -198,4 +198,44 @@ def test_the_examples_run_in_jest_from_the_packed_fixture(example, tmp_path, mon
     )
     jest = ["npx", "jest", "-i", "--testTimeout=120000", "--json", "--outputFile=result.json", "spec.js"]
     status, output = example(jest, "", path="")
-    assert (status, json.loads((tmp_path / "result.json").read_text())["numPassedTests"]) == (0, 15), output
+    assert (status, json.loads((tmp_path / "result.json").read_text())["numPassedTests"]) == (0, 16), output
+    (tmp_path / "wrong.spec.js").write_text('require("caveau-testing");')
+    status, output = example(["npx", "jest", "wrong.spec.js"], "")
+    assert (status, 'Import "caveau-testing/jest"' in output) == (1, True), output
+
+
+VITEST_WITH_FAKE_TIMERS = """
+import { expect, test, vi } from "vitest";
+import { caveau } from "caveau-testing/vitest";
+
+vi.useFakeTimers();
+
+test("a test stores a secret", () => caveau.seed({ "secret/a": { b: "c" } }));
+test("the server is reset", () => expect(caveau.request("GET", "secret/data/a")).rejects.toThrow("404"));
+"""
+
+
+def for_vitest(module: str) -> str:
+    """Replace the imports of an example for ``node --test``, as the manual tells a user of Vitest to."""
+    module = module.replace('"node:test"', '"vitest"').replace("-testing/env", "-testing/vitest-env")
+    return module.replace('"caveau-testing"', '"caveau-testing/vitest"')
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_copied", [False, True], ids=["linked", "copied"])  # Vitest transforms only a linked one
+def test_the_examples_run_in_vitest(example, tmp_path, is_copied):
+    package = PAGE.parents[1] / "testing" / "node"
+    install = ["npm", "install", "--prefer-offline", "--no-audit", f"--install-links={str(is_copied).lower()}"]
+    subprocess.run([*install, "vitest@5.1.2", package], cwd=tmp_path, check=True)
+    for name in ("env",) if is_copied else ("scenarios", "env"):
+        (tmp_path / f"{name}.spec.mjs").write_text(for_vitest((tmp_path / f"{name}.test.mjs").read_text()))
+    (tmp_path / "timers.spec.mjs").write_text(VITEST_WITH_FAKE_TIMERS)
+    wrong = ("caveau-testing", "caveau-testing/env", "caveau-testing/jest", "caveau-testing/jest-env")
+    for number, name in enumerate(wrong):
+        (tmp_path / f"wrong{number}.spec.mjs").write_text(f'import "{name}";')
+    options = "--maxWorkers=1", "--testTimeout=120000", "--reporter=json", "--outputFile=result.json"
+    _, output = example(["npx", "vitest", "run", *options, "spec.mjs"], "")
+    result = json.loads((tmp_path / "result.json").read_text())
+    assert (result["numPassedTests"], result["numFailedTests"]) == (4 if is_copied else 16, 0), output
+    errors = [file["message"] for file in result["testResults"] if file["status"] == "failed"]
+    assert ['Import "caveau-testing/vitest"' in error for error in errors] == [True] * len(wrong), errors

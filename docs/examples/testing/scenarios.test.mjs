@@ -44,6 +44,15 @@ test("a read succeeds at the third attempt", async () => {
   });
 });
 
+test("a success between two failures", async () => {
+  await caveau.failing({ status: [500, 200, { status: 429, headers: { "Retry-After": "1" } }] }, async () => {
+    await assert.rejects(caveau.request("GET", "sys/mounts"), /500/);
+    assert.ok((await caveau.request("GET", "sys/mounts")).data["secret/"]);
+    const response = await fetch(`${caveau.address}/v1/sys/mounts`);
+    assert.deepEqual([response.status, response.headers.get("Retry-After")], [429, "1"]);
+  });
+});
+
 test("a write uses check-and-set", async () => {
   await caveau.request("GET", "auth/token/lookup-self");
   await caveau.clearRequests();
