@@ -16,6 +16,7 @@ from typing import NamedTuple
 from ..common.errors import StoreError
 from ..storage.raft.driver import Driver
 from ..storage.raft.interface import Configuration, Overloaded, Server
+from .arrivals import Arrivals
 from .commit_rows import to_row
 from .trace import Record
 
@@ -27,6 +28,7 @@ class Writers(NamedTuple):
     """The writers numbered ``first`` to ``last``. Each writes ``size`` bytes and then waits ``pause`` seconds.
 
     A writer with a ``rate`` is open-loop: that many writes are due per second, from the time ``start`` on.
+    ``seed`` is that of its ``Arrivals``.
     """
 
     first: int
@@ -35,6 +37,7 @@ class Writers(NamedTuple):
     pause: float
     rate: int = 0
     start: float = 0.0
+    seed: int | None = None
 
 
 class Readers(NamedTuple):
@@ -109,14 +112,15 @@ class Clients:
         A new leader continues after the last committed write. It therefore retries the writes that have failed, and
         those that became due while there was no leader.
         """
-        writer = number, writers.start
+        writer, arrivals = (number, writers.start), Arrivals(writers.rate, writers.seed)
         while True:
             await self._is_leader.wait()
             if generation is not self._generation:
                 return
             if writer not in self._next_writes:
-                self._next_writes[writer] = max(round((self.value(number) - writers.start) * writers.rate) + 1, 0)
-            due = writers.start + self._next_writes[writer] / writers.rate
+                last_due = self.value(number) - writers.start  # negative if there is none, or it is from an earlier run
+                self._next_writes[writer] = arrivals.number_at(last_due) + 1 if last_due >= 0 else 0
+            due = writers.start + arrivals.due_at(self._next_writes[writer])
             if (remaining := due - self._clock()) > 0:
                 await asyncio.sleep(remaining)
                 continue

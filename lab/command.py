@@ -69,7 +69,8 @@ _FLAGS = (
     Flag(
         "runs",
         "uint",
-        "Number of times to run the experiment. With -seed, each run uses the next seed. Requires an experiment file.",
+        "Number of times to run the experiment. With -seed, each run uses the next seed. Requires an experiment file "
+        "or -vary.",
         default=1,
     ),
     Flag(
@@ -82,9 +83,10 @@ _FLAGS = (
     Flag(
         "vary",
         "string",
-        "Run the experiment once for each value of one setting, such as disk-delay=1ms,10ms,50ms, and print a table "
-        "of the latencies. Any setting of an experiment can vary, including rtt, writers, nodes and batching. The "
-        "experiment file is optional. Can be combined with -seed, -csv and -pictures.",
+        "Run the experiment for each value of one setting, such as disk-delay=1ms,10ms,50ms, and print a table of the "
+        "latencies. If a value contains a comma, separate the values with semicolons. Any setting of an experiment can "
+        "vary, including rtt, writers, nodes and batching. The experiment file is optional. Can be combined with "
+        "-runs, -seed, -csv and -pictures.",
         placeholder="setting=values",
     ),
     Flag(
@@ -158,7 +160,7 @@ def lab(run: Invocation) -> int:
     elif run.flags.is_set("vary"):
         if len(run.args) > 1:
             raise CommandError("Only one experiment file can be specified.", 1)
-        for name in ("running", "quick", "runs", "program", "page", "compare"):
+        for name in ("running", "quick", "program", "page", "compare"):
             if run.flags.is_set(name):
                 raise CommandError(f"-{name} cannot be used with -vary.", 1)
     elif run.args and not run.flags.get_bool("compare"):
@@ -322,7 +324,7 @@ LAB = Command(
     "Analyze the most recent commits of a running server:\n\n"
     "    $ caveau lab -running\n\n"
     "Compare the latency for several values of one setting:\n\n"
-    "    $ caveau lab -vary=writers=100/s,1000/s,5000/s -disk-delay=5ms\n\n"
+    "    $ caveau lab -vary='writers=100/s random,1000/s random' -disk-delay=5ms -runs=8\n\n"
     "Run an experiment from a file that describes the cluster, its load and the failures to inject:\n\n"
     "    $ caveau lab -page=failover.html failover.txt\n\n"
     "Run the experiment as a deterministic simulation. A simulated run is much faster than a real one, so you can\n"

@@ -38,7 +38,7 @@ class Difference:
         return self.p_value < SIGNIFICANCE_LEVEL
 
 
-def compare(first: Mapping[str, Sequence[float]], second: Mapping[str, Sequence[float]]) -> dict[str, Difference]:
+def compare[K](first: Mapping[K, Sequence[float]], second: Mapping[K, Sequence[float]]) -> dict[K, Difference]:
     """Test each measure that both groups have, and return the results with Holm-corrected p-values."""
     results = {name: mann_whitney(first[name], second[name]) for name in first if name in second}
     adjusted, p_value = {}, 0.0

@@ -22,6 +22,7 @@ from .experiments.report import build_report, compare_programs, compare_reports,
 from .experiments.run import Run
 from .experiments.run_summary import describe_run
 from .experiments.vocabulary import ACTIONS, SIMULATED_ACTIONS
+from .speedup import describe_speedups, median_speedups
 
 Await = Callable[[Coroutine[Any, Any, None]], None]
 """Runs a coroutine that signals can cancel."""
@@ -73,6 +74,7 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
         raise CommandError("-page shows a single run. Omit -runs, or select one run with -seed", 1)
     simulates, programs = run.flags.is_set("seed"), _programs(run)
     check_support(run, parsed, programs)
+    last: Run | None
     if simulates:
         setup = {"simulated": "nodes, links and disks", "seed": f"starting at {run.flags.get_int('seed')}"}
         run_outcomes, last = simulate_runs(parsed, run.flags.get_int("seed"), count)
@@ -99,13 +101,10 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
 
         write_table(Path(table), run_rows(single_run) if single_run else outcome_rows(run_outcomes))
     if run.is_table:
-        run.echo(
-            "\n\n".join(
-                describe_run(single_run)
-                if single_run
-                else summarize_runs(parsed, run_outcomes, "seed" if simulates else "run")
-            )
-        )
+        label = "seed" if simulates else "run"
+        paragraphs = describe_run(single_run) if single_run else summarize_runs(parsed, run_outcomes, label)
+        paragraphs += describe_speedups(parsed, median_speedups([outcome.predicted for outcome in run_outcomes]))
+        run.echo("\n\n".join(paragraphs))
         if page:
             run.echo(f"\nOpen {page} to view the timeline.")
     else:
@@ -205,12 +204,18 @@ def simulate_runs(parsed: Experiment, seed: int, count: int) -> tuple[list[Outco
 
 
 def measure_runs(
-    parsed: Experiment, programs: list[str], disk_and_netem: tuple[Path, bool], count: int, wait: Await
-) -> tuple[dict[str, list[Outcome]], Run | None]:
+    parsed: Experiment,
+    programs: list[str],
+    disk_and_netem: tuple[Path, bool],
+    count: int,
+    wait: Await,
+    *,
+    first_seed: int = 1,
+) -> tuple[dict[str, list[Outcome]], Run]:
     """Run the experiment ``count`` times on real clusters. Returns the outcomes by product, and the last run.
 
     In ``programs``, "" stands for bare Raft nodes. The clusters run alternately, because the machine's speed varies by
-    more than the products differ.
+    more than the products differ. Each run has other random arrivals, which are the same for all products.
     """
     from .laboratory import raft_cluster, server_cluster
     from .perform import System, perform
@@ -236,7 +241,7 @@ def measure_runs(
                 prefix = f"run {number} of {count}, " * (count > 1)
                 print(f"{prefix}{parsed.end * len(programs):g} s ...", file=sys.stderr, flush=True)
                 for program in programs if number % 2 else reversed(programs):
-                    runs[:] = [await perform(parsed, running[program])]
+                    runs[:] = [await perform(parsed, running[program], seed=first_seed + number - 1)]
                     by_program[program].append(Outcome.from_run(runs[0], number))
 
     async def work_on_new_clusters() -> None:

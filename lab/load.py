@@ -17,6 +17,7 @@ class Load:
 
     ``commits`` are those whose stages are known. ``shared`` is the average number of commits per log entry, and thus
     per fsync. ``fixed_rate`` is the number of writes per second that an open-loop writer has sent, or 0.
+    ``is_random`` means that they have arrived at random.
     """
 
     writers: int
@@ -27,11 +28,14 @@ class Load:
     shared: float = 1.0
     fixed_rate: int = 0
     savings: Savings = field(default_factory=Savings)
+    is_random: bool = False
 
     @property
     def label(self) -> str:
         """The value of ``writers`` in an experiment."""
-        return f"{self.fixed_rate}/s" if self.fixed_rate else str(self.writers)
+        if not self.fixed_rate:
+            return str(self.writers)
+        return f"{self.fixed_rate}/s random" if self.is_random else f"{self.fixed_rate}/s"
 
     @classmethod
     def from_run(cls, run: Run) -> Load:
@@ -55,5 +59,6 @@ class Load:
             [Commit.from_trace(write.trace, write.latency) for write in traced[::step]],
             len(acknowledged) / len({write.entry for write in acknowledged}),
             run.writing[0].rate,
-            estimate_savings(traced[-_MAX_SAMPLES:]),
+            estimate_savings(traced[-_MAX_SAMPLES:], batching=run.experiment.batching),
+            run.writing[0].seed is not None,
         )

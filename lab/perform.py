@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from bisect import insort
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -104,24 +105,27 @@ async def perform(
     system: System,
     settle_seconds: float = _SETTLE_SECONDS,
     *,
+    seed: int = 1,
     events: EventSource | None = None,
     simulator: Simulator | None = None,
 ) -> Run:
     """Run an experiment after ``settle_seconds`` of warm-up, remove all faults, and return the record of the run.
 
-    Triggers need ``events``, and some faults need ``simulator``. Only a simulation can provide them.
+    ``seed`` determines the random arrivals. Triggers need ``events``, and some faults need ``simulator``. Only a
+    simulation can provide them.
     """
-    return await _ExperimentRunner(experiment, system, events, simulator).perform(settle_seconds)
+    return await _ExperimentRunner(experiment, system, seed, events, simulator).perform(settle_seconds)
 
 
 class _ExperimentRunner:
     """The state of one running experiment."""
 
     def __init__(
-        self, experiment: Experiment, system: System, events: EventSource | None, simulator: Simulator | None
+        self, experiment: Experiment, system: System, seed: int, events: EventSource | None, simulator: Simulator | None
     ) -> None:
         self._experiment, self._system, self._run = experiment, system, Run(experiment)
         self._events, self._simulator = events, simulator
+        self._arrival_seeds = random.Random(seed)
         self._conditions = Conditions(experiment)
         self._time = asyncio.get_running_loop().time
         self._began = 0.0
@@ -134,7 +138,6 @@ class _ExperimentRunner:
         self._powerless: set[str] = set()
         self._paused: set[str] = set()
         self._since: dict[ActiveStatement, float | None] = {}  # None for a setting that is not a fault
-        self._size = next(int(setting.value) for setting in experiment.settings if setting.about == "size")
 
     async def perform(self, settle_seconds: float) -> Run:
         """Apply the initial conditions, wait ``settle_seconds``, and then start and end each event at its scheduled
@@ -312,9 +315,10 @@ class _ExperimentRunner:
         writers: list[Writers] = []
         for clients in self._clients[0]:
             last = self._writers + clients.count - 1
-            group = self._writers, last, clients.size or self._size, clients.pause, clients.rate
-            writers.append(Writers(*group, start=self._began + now))
-            run.writing.append(Period(now, self._experiment.end, *group))
+            group = self._writers, last, clients.size or self._experiment.size, clients.pause, clients.rate
+            seed = self._arrival_seeds.getrandbits(48) if clients.is_random else None
+            writers.append(Writers(*group, start=self._began + now, seed=seed))
+            run.writing.append(Period(now, self._experiment.end, *group, seed=seed))
             self._writers += clients.count
         written = [number for entry in writers for number in range(entry.first, entry.last + 1)] or [0]
         readers: defaultdict[str, list[Readers]] = defaultdict(list)

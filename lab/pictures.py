@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import html
+import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
@@ -24,6 +25,8 @@ from .prediction import quantile
 from .study import Findings, Forecast
 from .text_report import format_breakdown
 from .units import duration
+from .variation import WITHIN_NOISE, Row
+from .variation_report import format_latency
 
 _INK = "#1f2328"
 _THEME = f"<style>:root{{--ink:{_INK}}}@media(prefers-color-scheme:dark){{:root{{--ink:#e6edf3}}}}</style>"
@@ -34,16 +37,18 @@ _COLOURS = {
     "waiting": "#9a8fb8",
     "unexplained": "#8c959f",
 }
+_TAIL_COLOUR = "#c4675f"
+_CAPTION_CHARACTERS = 110
 _STYLE: Any = {
     "font.size": 10, "font.family": "sans-serif", "svg.fonttype": "none", "svg.hashsalt": "caveau",
     "text.color": _INK, "axes.labelcolor": _INK, "axes.edgecolor": _INK, "xtick.color": _INK, "ytick.color": _INK,
     "axes.spines.top": False, "axes.spines.right": False, "axes.spines.left": False, "ytick.major.size": 0,
-    "axes.titlelocation": "left", "axes.titlesize": 11, "axes.titlepad": 24,
+    "axes.titlelocation": "left", "axes.titlesize": 11, "axes.titlepad": 24, "text.parse_math": False,
 }  # fmt: skip
 _ALT = {
     "commit": "Timeline of a commit on the leader and a follower",
     "load": "Commit latency by number of writers and by rate",
-    "variation": "Commit latency for each value of the setting",
+    "variation": "Median and p99 of the commit latency for each value of the setting",
     "faults": "Longest write outage for each type of failure",
     "prediction": "Measured and predicted commit latency",
 }
@@ -82,12 +87,45 @@ def draw_running(directory: Path, commits: Sequence[Commit], text: Sequence[str]
     return _write_page(directory, text, ["commit"])
 
 
-def draw_variation(directory: Path, setting: str, rows: Sequence[Mapping[str, Any]]) -> Path:
+def draw_variation(directory: Path, setting: str, rows: Sequence[Row], fixed_settings: Sequence[str]) -> Path:
     """Write the chart and the page for the results of ``-vary``. Returns the page's path."""
-    with _figure(directory / "variation.svg", 1.3 + 0.5 * len(rows)) as axes:
-        bars = [(f"{row['value']}\n{row['rate']:,.0f} commits/s", row["parts"]) for row in rows]
-        _draw_breakdowns(axes, f"Commit latency by {setting}", bars)
+    count = rows[0]["runs"]
+    runs = f"Bars show the median of {count} runs, and lines their range." if count > 1 else "Each bar is a single run."
+    caption = [*textwrap.wrap("; ".join(fixed_settings), _CAPTION_CHARACTERS), runs]
+    if any(WITHIN_NOISE in row["change"].values() for row in rows):
+        caption.append(f"* The difference from the bar above is {WITHIN_NOISE}.")
+    with _canvas(directory / "variation.svg", 1.5 + 0.6 * len(rows) + 0.17 * len(caption)) as figure:
+        medians, tails = figure.subplots(1, 2, sharey=True, width_ratios=(3, 2))
+        _draw_stacks(medians, [(f"{row['value']}\n{row['rate']:,.0f} commits/s", _median_parts(row)) for row in rows])
+        medians.set_title(f"Median latency by {setting}")
+        tails.barh(range(len(rows)), [(row["p99"] or 0) * 1000 for row in rows], height=0.6, color=_TAIL_COLOUR)
+        tails.set_title("p99")
+        for axes, name in ((medians, "median"), (tails, "p99")):
+            _draw_ranges(axes, rows, name)
+        figure.supxlabel("\n".join(caption), x=0.01, ha="left", fontsize=9)
     return _write_page(directory, [], ["variation"])
+
+
+def _median_parts(row: Row) -> dict[str, float]:
+    """Scale the parts to the median. They are a mean of the commits near it, so their sum can differ from it."""
+    scale = (row["median"] or 0.0) / sum(row["parts"].values())
+    return {name: seconds * scale for name, seconds in row["parts"].items()}
+
+
+def _draw_ranges(axes: Axes, rows: Sequence[Row], name: str) -> None:
+    """Label each bar with the latency ``name``, and draw its range over the runs."""
+    for y, row in enumerate(rows):
+        lowest, highest = row["range"][name]
+        label, end = format_latency(row[name]), (highest or row[name] or 0) * 1000
+        if row["runs"] > 1 and highest is not None:
+            axes.plot([lowest * 1000, end], [y, y], color=_INK, linewidth=1, marker="|")
+        elif highest is None and row[name] is not None:
+            label += ", up to never"
+        if row["change"].get(name) == WITHIN_NOISE:
+            label += " *"
+        axes.annotate(label, (end, y), xytext=(5, 0), textcoords="offset points", va="center")
+    axes.set_xlim(0, axes.get_xlim()[1] * 1.25)
+    axes.set_xlabel("milliseconds")
 
 
 def _write_page(directory: Path, text: Sequence[str], names: Sequence[str]) -> Path:
@@ -100,10 +138,16 @@ def _write_page(directory: Path, text: Sequence[str], names: Sequence[str]) -> P
 
 @contextmanager
 def _figure(path: Path, height: float) -> Iterator[Axes]:
-    """Yield the axes of a new figure, and save it as a theme-aware SVG file afterwards."""
+    with _canvas(path, height) as figure:
+        yield figure.subplots()
+
+
+@contextmanager
+def _canvas(path: Path, height: float) -> Iterator[Figure]:
+    """Yield a new figure, and save it as a theme-aware SVG file afterwards."""
     with mpl.rc_context(_STYLE):
         figure = Figure(figsize=(8, height), layout="constrained")
-        yield figure.subplots()
+        yield figure
         drawn = StringIO()
         figure.savefig(drawn, format="svg", transparent=True, metadata={"Date": None})
     head, svg, rest = drawn.getvalue().partition("<svg ")
@@ -114,10 +158,11 @@ def _figure(path: Path, height: float) -> Iterator[Axes]:
 def _legend(axes: Axes, names: Sequence[str]) -> None:
     """Add a one-row legend above the chart, with the colour of each series in ``names``."""
     marks = [axes.barh(0, 0, color=_COLOURS[name]) for name in names]
-    axes.legend(
+    legend = axes.legend(
         marks, names, loc="lower left", bbox_to_anchor=(0, 1), ncols=len(names), frameon=False, handlelength=1,
         borderaxespad=0, borderpad=0,
     )  # fmt: skip
+    legend.set_in_layout(False)  # the title leaves room for it, and it may extend over a neighbouring chart
 
 
 def _draw_timeline(axes: Axes, commit: Commit, ping: float | None) -> None:
@@ -155,28 +200,30 @@ def _draw_timeline(axes: Axes, commit: Commit, ping: float | None) -> None:
 
 
 def _draw_loads(axes: Axes, findings: Findings) -> None:
-    """Draw the latency breakdown for each number of writers and each fixed rate."""
+    """Draw the latency breakdown for each number of writers and each rate of random arrivals."""
     bars = []
     for load in findings.all_loads:
-        writers = "fixed rate" if load.fixed_rate else f"{load.writers} writer{'s' * (load.writers > 1)}"
+        writers = "random arrivals" if load.fixed_rate else f"{load.writers} writer{'s' * (load.writers > 1)}"
         parts = latency_breakdown(typical_commit(load.commits), findings.ping)
         bars.append((f"{writers}\n{load.fixed_rate or load.rate:,.0f} commits/s", asdict(parts)))
-    _draw_breakdowns(axes, "Commit latency under load", bars)
+    _draw_stacks(axes, bars)
+    for y, (_, seconds) in enumerate(bars):
+        total = sum(seconds.values())
+        axes.annotate(duration(total), (total * 1000, y), xytext=(5, 0), textcoords="offset points", va="center")
+    axes.margins(x=0.1)
+    axes.set_xlabel("milliseconds")
+    axes.set_title("Commit latency under load")
 
 
-def _draw_breakdowns(axes: Axes, title: str, bars: Sequence[tuple[str, Mapping[str, float]]]) -> None:
+def _draw_stacks(axes: Axes, bars: Sequence[tuple[str, Mapping[str, float]]]) -> None:
     """Draw a stacked bar for each pair of a label and a ``LatencyBreakdown`` in map form."""
     for y, (_, parts) in enumerate(bars):
         left = 0.0
         for name, colour in _COLOURS.items():
             axes.barh(y, parts[name] * 1000, left=left * 1000, height=0.6, color=colour)
             left += parts[name]
-        axes.annotate(duration(left), (left * 1000, y), xytext=(5, 0), textcoords="offset points", va="center")
     axes.set_yticks(range(len(bars)), [label for label, _ in bars])
     axes.invert_yaxis()
-    axes.margins(x=0.1)
-    axes.set_xlabel("milliseconds")
-    axes.set_title(title)
     _legend(axes, list(_COLOURS))
 
 

@@ -19,30 +19,44 @@ from statistics import median
 from typing import NamedTuple
 
 from .commit import TracedWrite
+from .prediction import quantile
 
 _ROUNDING_SECONDS = 1e-7
 
 
 @dataclass(frozen=True, slots=True)
 class Savings:
-    """By how many seconds the median latency would fall if all disks, or all links, were twice as fast."""
+    """By how many seconds the median latency would fall if all disks, or all links, were twice as fast, and the
+    same for the p99."""
 
     disk: float = 0.0
     network: float = 0.0
+    disk_p99: float = 0.0
+    network_p99: float = 0.0
 
 
-def estimate_savings(writes: Sequence[TracedWrite]) -> Savings:
+def estimate_savings(writes: Sequence[TracedWrite], *, batching: bool = True) -> Savings:
     """``writes`` must be consecutive ones, and not a sample."""
     periods = _busy_periods(writes)
     leader = _Node(median(write.trace["last_fsync"] for write in writes), 0.0)
     followers = _median_followers(writes)
 
-    def replay(disk: float, network: float) -> float:
+    def replay(disk: float, network: float) -> list[float]:
+        scaled_leader = leader.scaled(disk, network)
         scaled = {name: follower.scaled(disk, network) for name, follower in followers.items()}
-        return median(chain.from_iterable(_replay(each, leader.scaled(disk, network), scaled) for each in periods))
+        return list(chain.from_iterable(_replay(period, scaled_leader, scaled, batching) for period in periods))
 
-    today = replay(1.0, 1.0)
-    return Savings(max(today - replay(0.5, 1.0), 0.0), max(today - replay(1.0, 0.5), 0.0))
+    today, faster_disks, faster_network = replay(1.0, 1.0), replay(0.5, 1.0), replay(1.0, 0.5)
+
+    def saving(faster: list[float], q: float) -> float:
+        return max(quantile(today, q) - quantile(faster, q), 0.0)
+
+    return Savings(
+        disk=saving(faster_disks, 0.5),
+        network=saving(faster_network, 0.5),
+        disk_p99=saving(faster_disks, 0.99),
+        network_p99=saving(faster_network, 0.99),
+    )
 
 
 def _busy_periods(writes: Sequence[TracedWrite]) -> list[list[TracedWrite]]:
@@ -79,23 +93,26 @@ def _median_followers(writes: Sequence[TracedWrite]) -> dict[str, _Node]:
 
 
 class _Disk:
-    """Syncs together everything that has arrived during the previous sync."""
+    """With ``batching``, it syncs together everything that has arrived during the previous sync."""
 
-    def __init__(self) -> None:
+    def __init__(self, batching: bool) -> None:
+        self._batching = batching
         self._started_at = self._finished_at = -inf
 
     def sync(self, arrived_at: float, seconds: float) -> float:
         """Return when an entry is durable."""
-        if arrived_at > self._started_at:
+        if arrived_at > self._started_at or not self._batching:
             self._started_at = max(arrived_at, self._finished_at)
             self._finished_at = self._started_at + seconds
         return self._finished_at
 
 
-def _replay(writes: Sequence[TracedWrite], leader: _Node, followers: Mapping[str, _Node]) -> Iterator[float]:
+def _replay(
+    writes: Sequence[TracedWrite], leader: _Node, followers: Mapping[str, _Node], batching: bool
+) -> Iterator[float]:
     """Return the latencies of ``writes`` in the model."""
     arrivals = [write.arrived_at for write in writes]
-    leader_disk, follower_disks = _Disk(), defaultdict[str, _Disk](_Disk)
+    leader_disk, follower_disks = _Disk(batching), {name: _Disk(batching) for name in followers}
     cycle_starts: list[float] = []
     cycle_ends = [-inf]
     entries: list[tuple[Sequence[float], float]] = []  # the arrivals in each entry, and when a quorum has it
@@ -111,7 +128,7 @@ def _replay(writes: Sequence[TracedWrite], leader: _Node, followers: Mapping[str
         # The leader appends no other entry until its own sync has finished, or the followers alone form a quorum.
         cycle_starts.append(started_at)
         cycle_ends.append(min(durable_at, _nth(acknowledgements, trace["quorum_size"], inf)))
-        last = bisect_right(arrivals, started_at)
+        last = bisect_right(arrivals, started_at) if batching else first + 1
         entries.append((arrivals[first:last], _nth([durable_at, *acknowledgements], trace["quorum_size"], durable_at)))
         first = last
     # If the leader is in another cycle when the quorum is complete, it commits the entry at the end of that cycle.

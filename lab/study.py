@@ -24,7 +24,7 @@ from .shape import Link, Site
 
 WRITERS = (1, 8, 64)
 RATE_FACTORS = (0.5, 4.0)
-"""The fixed rates that are studied, as multiples of one writer's throughput. Commits overlap only at the second."""
+"""The rates of random arrivals that are studied, as multiples of one writer's throughput."""
 LOSS = 0.01
 """The packet loss that is studied in addition if the links have none."""
 SLOW_DISK_SECONDS = 0.02
@@ -64,7 +64,7 @@ class Findings:
     ``busy`` means that other processes were using the CPUs. ``ping`` is the median round trip time. ``forecasts`` are
     for the configured links and for lossy ones. ``waits`` is a writer's longest wait, by fault. ``slow`` is the load of
     one writer while the disk of the "leader" or a "follower" is slow. ``fixed_rates`` are the loads of an open-loop
-    writer.
+    writer with random arrivals.
     """
 
     site: Site
@@ -101,7 +101,9 @@ async def study(
             single,
             *[await trials.measure_load(effort.seconds, f"writers = {writers}") for writers in WRITERS[1:]],
         ]
-        fixed_rates = [await trials.measure_load(effort.seconds, f"writers = {rate}/s") for rate in _rates(loads)]
+        fixed_rates = [
+            await trials.measure_load(effort.seconds, f"writers = {rate}/s random") for rate in _rates(loads)
+        ]
         forecasts = [Forecast(site.link.loss, single.latencies, predict(parts))]
         waits = {_loss_label(site.link.loss): single.longest}
         if site.nodes > 1 and site.link.shaped and not site.link.loss:
@@ -126,7 +128,7 @@ async def study(
 
 
 def _rates(loads: list[Load]) -> list[int]:
-    """Return the fixed rates to study. They stay well below the highest measured throughput, because a saturated
+    """Return the arrival rates to study. They stay well below the highest measured throughput, because a saturated
     cluster has no steady latency."""
     limit = min(max(load.rate for load in loads) / 4, MAX_WRITES_PER_SECOND)
     return sorted({max(round(float(f"{min(loads[0].rate * factor, limit):.2g}")), 1) for factor in RATE_FACTORS})
@@ -140,9 +142,8 @@ def _loss_label(loss: float) -> str:
 def _site(base: Experiment) -> Site:
     """Return the cluster parameters that an experiment starts with."""
     conditions = Conditions(base)
-    size = next(int(setting.value) for setting in base.settings if setting.about == "size")
     link = next(iter(conditions.links.values()), Link())
-    return Site(len(base.nodes), link, conditions.disks[base.nodes[0]], size)
+    return Site(len(base.nodes), link, conditions.disks[base.nodes[0]], base.size)
 
 
 class _Trials:

@@ -33,9 +33,17 @@ def variation_rows(rows: Iterable[Mapping[str, Any]]) -> Iterator[Row]:
     """Yield a row for each value of ``-vary``."""
     for row in rows:
         times = {"median": row["median"], "p99": row["p99"], **row["parts"]}
-        yield {"value": row["value"], "rate": round(row["rate"], 1), "per_sync": round(row["shared"], 2)} | {
-            f"{name}_ms": None if seconds is None else round(seconds * 1000, 4) for name, seconds in times.items()
-        }
+        columns: Row = {"value": row["value"], "rate": round(row["rate"], 1), "per_sync": round(row["shared"], 2)}
+        columns |= {f"{name}_ms": _milliseconds(seconds) for name, seconds in times.items()}
+        columns["runs"] = row["runs"]
+        for name, (lowest, highest) in row["range"].items():
+            columns |= {f"{name}_min_ms": _milliseconds(lowest), f"{name}_max_ms": _milliseconds(highest)}
+            columns[f"{name}_change"] = row["change"].get(name)
+        yield columns
+
+
+def _milliseconds(seconds: float | None) -> float | None:
+    return None if seconds is None else round(seconds * 1000, 4)
 
 
 def run_rows(run: Run) -> Iterator[Row]:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from .commit import Commit, LatencyBreakdown, latency_breakdown, typical_commit
 from .load import Load
@@ -116,8 +115,8 @@ def describe_fixed_rate(load: Load, ping: float) -> str:
     commit = typical_commit(load.commits)
     parts = format_breakdown(commit.latency, latency_breakdown(commit, ping))
     return (
-        "Writers that wait for their responses fall into step, which hides queueing. At a fixed rate of "
-        f"{load.fixed_rate:,} per second, a commit takes {parts}."
+        "Writers that wait for their responses fall into step, which hides queueing. If "
+        f"{load.fixed_rate:,} writes per second arrive at random, a commit takes {parts}."
     )
 
 
@@ -125,22 +124,11 @@ def format_load_table(loads: Sequence[Load]) -> str:
     """Format throughput and latency by number of writers or rate. ``per sync`` is the number of commits that share one
     fsync.
     """
-    rows = [f"    {'writers':>7}{'commits/s':>12}{'per sync':>11}{'time':>10}{'p99':>10}"]
+    rows = [f"    {'writers':>13}{'commits/s':>12}{'per sync':>11}{'time':>10}{'p99':>10}"]
     for load in loads:
         time, late = duration(typical_commit(load.commits).latency), duration(quantile(load.latencies, 0.99))
-        rows.append(f"    {load.label:>7}{load.rate:>12,.0f}{load.shared:>11.1f}{time:>10}{late:>10}")
+        rows.append(f"    {load.label:>13}{load.rate:>12,.0f}{load.shared:>11.1f}{time:>10}{late:>10}")
     return "\n".join(rows)
-
-
-def format_variation_table(setting: str, rows: Sequence[Mapping[str, Any]]) -> str:
-    """Format the results of ``-vary``. A latency is None if the writes that determine it never succeeded."""
-    lines = [[setting, "commits/s", "per sync", "median", "p99", *_COMPONENT_LABELS]]
-    for row in rows:
-        times = row["median"], row["p99"], *(row["parts"][name] for name in _COMPONENT_LABELS)
-        durations = ("never" if seconds is None else duration(seconds) for seconds in times)
-        lines.append([row["value"], f"{row['rate']:,.0f}", f"{row['shared']:.1f}", *durations])
-    widths = [max(map(len, column)) + 2 for column in zip(*lines, strict=True)]
-    return "\n".join("  " + "".join(map(str.rjust, line, widths, strict=True)) for line in lines)
 
 
 def describe_forecast(forecast: Forecast) -> str:

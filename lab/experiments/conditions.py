@@ -8,6 +8,7 @@ from itertools import permutations
 
 from ..shape import Link
 from .experiment import Clients, Experiment, Group, Statement
+from .vocabulary import ACTIONS
 
 _ENDED_BY_KEYWORD = {"heal": ("partition", "drop"), "resume": ("pause",), "restart": ("kill", "power-cut")}
 """Maps a keyword to the kinds of statement that it ends."""
@@ -54,6 +55,15 @@ class Conditions:
         self.readers: tuple[Clients, ...] = ()
         for statement in experiment.settings:
             self.begin(statement, experiment.nodes[0])
+
+    @classmethod
+    def when_measured(cls, experiment: Experiment) -> Conditions:
+        """Return the conditions at the start of the measurement, assuming that the first node is still the leader."""
+        conditions = cls(experiment)
+        for event in experiment.events:
+            if event.at <= experiment.measured < event.until and event.statement.about not in ACTIONS:
+                conditions.begin(event.statement, experiment.nodes[0])
+        return conditions
 
     def begin(self, statement: Statement, leader: str) -> None:
         """Activate a statement. ``leader`` is the current leader, or the last known one."""

@@ -19,7 +19,8 @@ class Clients:
     """A group of ``count`` identical clients. Each waits for its response and then for ``pause`` seconds.
 
     ``size`` is the number of bytes per write, and ``on`` names the nodes that serve reads. A writer with a ``rate``
-    is open-loop: it sends that many writes per second, without waiting for responses.
+    is open-loop: it sends that many writes per second, without waiting for responses. They are evenly spaced,
+    unless ``is_random`` is set.
     """
 
     count: int
@@ -27,6 +28,7 @@ class Clients:
     pause: float = 0.0
     on: Group = ("leader",)
     rate: int = 0
+    is_random: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +137,17 @@ class Experiment:
         other statements here."""
         unbounded = self.keywords & {"clock-rate", "stall", "corrupt-state", "demote"}
         return not (self.switched_off or any(self.timeouts) or self.stresses or unbounded) and self.batching
+
+    @property
+    def size(self) -> int:
+        """The default number of bytes per write."""
+        return next(int(setting.value) for setting in self.settings if setting.about == "size")
+
+    @property
+    def is_steady(self) -> bool:
+        """Whether the conditions stay the same throughout the measured part of a run."""
+        changes = (at for event in self.events for at in (event.at, event.until))
+        return not (self.triggers or any(self.measured < at < self.end for at in changes))
 
     @property
     def timeouts(self) -> tuple[float, float, float]:

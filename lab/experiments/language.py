@@ -13,7 +13,8 @@ parses the individual statements.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from math import inf
 
 from .experiment import TRIGGERING_NODE, Event, Expectation, Experiment, Group, Statement, Trigger
@@ -68,14 +69,14 @@ def parse_experiment(text: str, name: str = "", flags: Mapping[str, str] | None 
         raise ExperimentErrors(f"{name or 'the text'} is too long for an experiment: the limit is {_MAX_LINES} lines")
     lines = [(f"{name}:{number}: ", line) for number, line in enumerate(text.splitlines(), 1)]
     lines += [(f"-{setting}: ", f"{setting} = {value}") for setting, value in (flags or {}).items()]
-    return _Reader(text.strip()).read(lines)
+    return _Reader(text.strip(), {setting.lower() for setting in flags or {}}).read(lines)
 
 
 class _Reader:
     """Parses the lines of one experiment and collects errors and warnings."""
 
-    def __init__(self, text: str) -> None:
-        self._text = text
+    def __init__(self, text: str, flag_names: Collection[str]) -> None:
+        self._text, self._flag_names = text, flag_names
         self._errors: list[str] = []
         self._warnings: list[str] = []
         self._nodes: Group = parse_node_names(_DEFAULTS["nodes"])
@@ -216,6 +217,15 @@ class _Reader:
             self._settings.append(setting)
         else:
             self._global_settings[setting.about] = setting
+            if setting.about in self._flag_names:
+                self._override_for_all_nodes(setting)
+
+    def _override_for_all_nodes(self, flag: Statement) -> None:
+        """``disk-delay all = 9ms`` is also a cluster-wide setting, so a flag replaces its value."""
+        for index, setting in enumerate(self._settings):
+            if setting.about == flag.about and setting.groups == (("all",),):
+                text = f"{setting.text.partition('=')[0]}={flag.text.partition('=')[2]}"
+                self._settings[index] = replace(setting, text=text, value=flag.value)
 
     def _read_event(self, line: str) -> None:
         """Parse a line that starts with ``at``."""

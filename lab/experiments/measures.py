@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from math import ceil, inf
+from math import inf
 from typing import NamedTuple
 
 from ..prediction import quantile
@@ -54,7 +54,7 @@ def _starting_at(period: Period, since: float, requests: Sequence[Write] | Seque
     pausing client's at the end of its pause."""
     skipped = max(since - period.since, 0.0)
     if period.rate:
-        return [period._replace(since=period.since + ceil(skipped * period.rate) / period.rate)]
+        return [period._replace(unmeasured=period.arrivals().count_before(skipped))]
     pause_ends = {
         request.client: request.ended + period.pause for request in requests if request.entry and request.ended < since
     }
@@ -100,17 +100,18 @@ def _open_loop_waits(run: Run) -> Iterator[Wait]:
     for period in run.writing:
         if not period.rate:
             continue
+        arrivals = period.arrivals()
         acknowledged = {
-            round((write.began - period.since) * period.rate): (write.ended, write.node, write.entry)
+            arrivals.number_at(write.began - period.since): (write.ended, write.node, write.entry)
             for write in reversed(run.writes)
             if write.entry and write.client == period.first
         }
         # A leader may commit a write and fail before it responds. The next leader does not repeat that write, so it
         # counts as acknowledged together with the next one.
         response = period.until, "", 0
-        for number in reversed(range(ceil((period.until - period.since) * period.rate))):
+        for number in reversed(range(period.unmeasured, arrivals.count_before(period.until - period.since))):
             response = acknowledged.get(number, response)
-            yield Wait(period.since + number / period.rate, *response, period.size)
+            yield Wait(period.since + arrivals.due_at(number), *response, period.size)
 
 
 def latencies(run: Run) -> list[float]:

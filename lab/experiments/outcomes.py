@@ -7,6 +7,7 @@ from math import inf
 from typing import NamedTuple
 
 from ..prediction import quantile
+from ..speedup import Speedups, predict_speedups
 from .experiment import Experiment
 from .measures import MEASURES
 from .run import Run
@@ -26,6 +27,7 @@ class Outcome(NamedTuple):
     failed: Sequence[str]
     unfired_triggers: Sequence[str] = ()
     progress_warnings: Sequence[str] = ()
+    predicted: Speedups | None = None
 
     @property
     def exported_measures(self) -> dict[str, float | None]:
@@ -42,7 +44,7 @@ class Outcome(NamedTuple):
         ]
         measures = {name: MEASURES[name].evaluate(run) for name in applicable_measures(run)}
         warnings = [violation.description for violation in run.progress_warnings]
-        return cls(number, measures, failed, unfired_triggers(run), warnings)
+        return cls(number, measures, failed, unfired_triggers(run), warnings, predict_speedups(run))
 
 
 def summarize_runs(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> list[str]:
@@ -60,26 +62,32 @@ def summarize_runs(experiment: Experiment, outcomes: Sequence[Outcome], label: s
             + f"   {worst.number}"
         )
     parts = [experiment.title, f"{len(outcomes)} runs:", "\n".join(rows)]
-    failed: dict[str, list[int]] = {}
-    for outcome in outcomes:
-        for failure in outcome.failed:
-            failed.setdefault(failure, []).append(outcome.number)
+    failed = failed_runs(outcomes)
     expected = [expectation.text for expectation in experiment.expectations]
     if all(failure in expected for failure in failed):
         parts.append(NO_VIOLATION_NOTE)
     for trigger in experiment.triggers:
         numbers = [outcome.number for outcome in outcomes if trigger.text in outcome.unfired_triggers]
         if numbers:
-            parts.append(f"{trigger.text}: never triggered in {_list_runs(numbers, label)}")
+            parts.append(f"{trigger.text}: never triggered in {list_runs(numbers, label)}")
     for warning in sorted({warning for outcome in outcomes for warning in outcome.progress_warnings}):
         numbers = [outcome.number for outcome in outcomes if warning in outcome.progress_warnings]
-        parts.append(f"Warning: {warning}: in {_list_runs(numbers, label)}")
+        parts.append(f"Warning: {warning}: in {list_runs(numbers, label)}")
     for failure, numbers in failed.items():
         qualifier = "not met in" if failure in expected else "in"
-        parts.append(f"{failure}: {qualifier} {_list_runs(numbers, label)}")
+        parts.append(f"{failure}: {qualifier} {list_runs(numbers, label)}")
     return [part for part in parts if part]
 
 
-def _list_runs(numbers: Sequence[int], label: str) -> str:
+def failed_runs(outcomes: Sequence[Outcome]) -> dict[str, list[int]]:
+    """Return the numbers of the runs in which each failure has occurred."""
+    failed: dict[str, list[int]] = {}
+    for outcome in outcomes:
+        for failure in outcome.failed:
+            failed.setdefault(failure, []).append(outcome.number)
+    return failed
+
+
+def list_runs(numbers: Sequence[int], label: str) -> str:
     named = ", ".join(map(str, numbers[:_MAX_LISTED_RUNS])) + ", ..." * (len(numbers) > _MAX_LISTED_RUNS)
     return f"{len(numbers)} of the runs: {label} {named}"

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from ..units import byte_size, duration
 from .request_path import RequestPaths
-from .run import Phase, Run, Violation
+from .run import Period, Phase, Run, Violation
 
 _FAILOVER_SECONDS = 6.0  # to start a node, connect, and hold two elections
 _FAILOVER_ROUND_TRIPS = 30
@@ -162,7 +162,7 @@ class _PhaseCheck:
                 for node in running.intersection(voters)
             ]
             transfer = max(transfer, sorted(seconds)[len(voters) // 2])
-        pause = min(1 / period.rate if period.rate else period.pause for period in self._writers)
+        pause = min(map(self._longest_pause, self._writers))
         commits = [
             each.ended for each in self._run.writes if each.entry and self._phase.since < each.ended < self._until
         ]
@@ -171,6 +171,12 @@ class _PhaseCheck:
             if until - since > bound:
                 detail = f"none was committed from {since:.2f} s to {until:.2f} s, but {duration(bound)} are enough"
                 yield "writes stopped although a quorum could communicate", detail
+
+    def _longest_pause(self, period: Period) -> float:
+        """Return the longest time in this phase for which the writers have had nothing to write."""
+        if not period.rate:
+            return period.pause
+        return max(period.arrivals().gaps(self._phase.since - period.since, self._until - period.since))
 
     def _check_follower(self, node: str) -> Iterator[tuple[str, str]]:
         """The node must get what was committed before the phase, and then keep up."""

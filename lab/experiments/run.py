@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Any, NamedTuple
 
+from ..arrivals import Arrivals
 from ..shape import Link
 from .experiment import Experiment, Trigger
 
@@ -164,7 +165,7 @@ class LeaderChange(NamedTuple):
 class Period(NamedTuple):
     """The interval in which the writers or readers numbered ``first`` to ``last`` ran. Each waits ``pause`` seconds
     after a response. With a ``rate``, the writer is open-loop, and sends that many writes per second from ``since`` on.
-    ``node`` serves the readers.
+    ``seed`` is that of its ``Arrivals``, whose first ``unmeasured`` writes do not count. ``node`` serves the readers.
     """
 
     since: float
@@ -175,6 +176,11 @@ class Period(NamedTuple):
     pause: float
     rate: int = 0
     node: str = ""
+    seed: int | None = None
+    unmeasured: int = 0
+
+    def arrivals(self) -> Arrivals:
+        return Arrivals(self.rate, self.seed)
 
 
 class Fault(NamedTuple):

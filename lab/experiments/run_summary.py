@@ -116,7 +116,7 @@ def stall_note(run: Run) -> str:
         return ""
     return (
         f"The p99 hides a stall of {duration(wait)}, because these writers send nothing while they wait.\n"
-        "To include stalls, use an open-loop workload such as: writers = 100/s"
+        "To include stalls, use an open-loop workload such as: writers = 100/s random"
     )
 
 

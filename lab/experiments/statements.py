@@ -34,7 +34,7 @@ _BANDWIDTH = re.compile(r"(\d{1,9}(?:\.\d+)?)\s*([kKMG]?)(i?B/s|bit/s|bps)")
 _CLIENTS = re.compile(
     r"(?P<count>\d{1,9})(?:\s+of\s+(?P<size>\S+))?(?:\s+on\s+(?P<on>.+?))?(?:\s+every\s+(?P<pause>\S+))?", re.I
 )
-_OPEN_LOOP = re.compile(r"(?P<rate>\d{1,9})\s*/\s*s(?:\s+of\s+(?P<size>\S+))?", re.I)
+_OPEN_LOOP = re.compile(r"(?P<rate>\d{1,9})\s*/\s*s(?P<random>\s+random)?(?:\s+of\s+(?P<size>\S+))?", re.I)
 
 
 class StatementError(ValueError):
@@ -232,7 +232,8 @@ def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]
                 raise StatementError(f"only writers can have a rate. Example: {EXAMPLES[keyword]}")
             if not int(match["rate"]):
                 raise StatementError("a rate must be at least 1/s. To stop all writers, use writers = 0")
-            groups.append(Clients(1, parse_size(match["size"]) if match["size"] else 0, rate=int(match["rate"])))
+            size = parse_size(match["size"]) if match["size"] else 0
+            groups.append(Clients(1, size, rate=int(match["rate"]), is_random=bool(match["random"])))
             continue
         match = _CLIENTS.fullmatch(part.strip())
         if not match:

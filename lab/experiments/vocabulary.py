@@ -48,9 +48,9 @@ CONDITIONS = {
     "size": Keyword("The default size of a written value. Each writer overwrites its own key", "size = 4KB"),
     "writers": Keyword(
         "Groups of clients that write to the leader. Each waits for its response, and then for the time after `every`. "
-        "A client with a rate is [open-loop](#closed-loop-and-open-loop-writers). The default is `1 every 50ms`, and "
-        "`0` stops all writes",
-        "writers = 8 every 20ms, 1 of 256KB every 1s", "writers = 200/s"),
+        "A client with a rate is [open-loop](#closed-loop-and-open-loop-writers), and `random` models independent "
+        "users. The default is `1 every 50ms`, and `0` stops all writes",
+        "writers = 8 every 20ms, 1 of 256KB every 1s", "writers = 200/s", "writers = 200/s random of 4KB"),
     "readers": Keyword(
         "Clients that send linearizable reads to the given nodes", "readers = 4 on followers every 10ms"),
     "partition": Keyword(

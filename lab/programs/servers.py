@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from ..arrivals import Arrivals
 from ..child_process import ChildProcess as Process
 from ..child_process import python_command
 from ..clients import Readers, Writers
@@ -265,8 +266,9 @@ class Servers:
                     self._rows.append(("write", number, self._name(node), due, self._clock(), 1))
                     return
 
+        arrivals = Arrivals(writers.rate, writers.seed)
         for sequence in itertools.count():
-            due = writers.start + sequence / writers.rate
+            due = writers.start + arrivals.due_at(sequence)
             await asyncio.sleep(due - self._clock())
             await slots.acquire()
             if generation is not self._generation:

@@ -94,7 +94,7 @@ async def _perform(experiment: Experiment, seed: int) -> Run:
     try:
         async with asyncio.timeout(experiment.end + _MAX_OVERTIME_SECONDS):
             await cluster.start()
-            run = await perform(experiment, cluster, events=triggers, simulator=faults)
+            run = await perform(experiment, cluster, seed=seed, events=triggers, simulator=faults)
     except (RuntimeError, TimeoutError) as error:  # simulated nodes cannot blame the machine
         run = Run(experiment)
         invariants.report("the run was aborted", f"a node failed with {error!r}")
@@ -117,10 +117,17 @@ def _report_exception(invariants: Invariants, loop: asyncio.AbstractEventLoop, c
 
 
 def simulate_outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:
-    """Simulate a run for each seed in a process pool, and yield the outcomes in the order of the seeds."""
+    return simulate_each(experiment, seeds, Outcome.from_run)
+
+
+def simulate_each[T](experiment: Experiment, seeds: Iterable[int], summarize: Callable[[Run, int], T]) -> Iterator[T]:
+    """Simulate a run for each seed in a process pool, and yield their summaries in the order of the seeds.
+
+    ``summarize`` gets a run and its seed. It runs in the pool, because a whole run is too large to send back.
+    """
     with ProcessPoolExecutor(os.cpu_count(), initializer=_init_worker) as pool:
         try:
-            yield from pool.map(partial(_outcome, experiment), seeds)
+            yield from pool.map(partial(_summary, experiment, summarize), seeds)
         except BaseException:
             pool.shutdown(cancel_futures=True)  # the runs already in progress are short
             raise
@@ -132,5 +139,5 @@ def _init_worker() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent process handles Ctrl-C
 
 
-def _outcome(experiment: Experiment, seed: int) -> Outcome:
-    return Outcome.from_run(simulate_run(experiment, seed), seed)
+def _summary[T](experiment: Experiment, summarize: Callable[[Run, int], T], seed: int) -> T:
+    return summarize(simulate_run(experiment, seed), seed)

@@ -29,7 +29,7 @@ async def test_three_nodes_behind_links(tmp_path):
     assert findings.waits["the leader dies"] > 0.1  # the minimum time that followers wait
     assert set(findings.slow) == {"follower", "leader"}
     assert findings.loads[-1].shared > 8 > findings.loads[0].shared
-    assert findings.fixed_rates
+    assert {load.label.split()[1] for load in findings.fixed_rates} == {"random"}
     assert {row["rate"] for row in study_rows(findings)} == {0, *(load.fixed_rate for load in findings.fixed_rates)}
     rows = list(study_rows(findings))
     assert {(row["writers"], row["slow_disk"]) for row in rows} == {

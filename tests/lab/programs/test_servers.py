@@ -119,6 +119,15 @@ def test_an_open_loop_writer_follows_its_schedule(tmp_path, forgets):
     assert [wrong.description for wrong in run.violations] == ["an acknowledged write was lost"] * forgets
 
 
+def test_a_writer_follows_its_random_arrivals(tmp_path):
+    run, _ = run_fake_experiment(tmp_path, "writers = 100/s random\nat 500ms: end\n")
+    (period,) = run.writing
+    due = sorted(write.began - period.since for write in run.writes if write.entry)
+    assert len(due) >= 25
+    assert due == pytest.approx(list(map(period.arrivals().due_at, range(len(due)))), abs=1e-6)
+    assert due[2] - due[1] != pytest.approx(due[1] - due[0], abs=1e-4)
+
+
 def test_lost_writes_are_detected(tmp_path):
     run, _ = run_fake_experiment(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", forgets=True)
     assert [wrong.description for wrong in run.violations] == ["an acknowledged write was lost"]
