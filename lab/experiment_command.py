@@ -21,8 +21,8 @@ from .experiments.outcomes import Outcome, summarize_runs
 from .experiments.report import build_report, compare_programs, compare_reports, load
 from .experiments.run import Run
 from .experiments.run_summary import describe_run
+from .experiments.speedup import describe_speedups, median_speedups
 from .experiments.vocabulary import ACTIONS, SIMULATED_ACTIONS
-from .speedup import describe_speedups, median_speedups
 
 Await = Callable[[Coroutine[Any, Any, None]], None]
 """Runs a coroutine that signals can cancel."""

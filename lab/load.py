@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from .commit import Commit, TracedWrite
+from .commit import Commit
 from .experiments.run import Run
-from .replay import Savings, estimate_savings
+from .experiments.speedup import replay_savings, traced_writes
+from .replay import Savings
 
 _MAX_SAMPLES = 5000  # larger runs are sampled evenly
 
@@ -42,12 +43,7 @@ class Load:
         """Summarize the acknowledged writes in the measured part of a run. Raises ValueError if there were none."""
         since, end = run.experiment.measured, run.experiment.end
         acknowledged = [write for write in run.writes if write.entry and write.ended >= since]
-        traces = {(stages.node, stages.trace["index"]): stages.trace for stages in run.stages}
-        traced = [
-            TracedWrite(write.began, write.ended - write.began, traces[write.node, write.entry])
-            for write in acknowledged
-            if (write.node, write.entry) in traces
-        ]
+        traced = traced_writes(run)
         if not traced:
             raise ValueError("there were no commits")
         step = -(-len(acknowledged) // _MAX_SAMPLES)
@@ -59,6 +55,6 @@ class Load:
             [Commit.from_trace(write.trace, write.latency) for write in traced[::step]],
             len(acknowledged) / len({write.entry for write in acknowledged}),
             run.writing[0].rate,
-            estimate_savings(traced[-_MAX_SAMPLES:], batching=run.experiment.batching),
+            replay_savings(run.experiment, traced),
             run.writing[0].seed is not None,
         )

@@ -160,7 +160,7 @@ def _legend(axes: Axes, names: Sequence[str]) -> None:
     marks = [axes.barh(0, 0, color=_COLOURS[name]) for name in names]
     legend = axes.legend(
         marks, names, loc="lower left", bbox_to_anchor=(0, 1), ncols=len(names), frameon=False, handlelength=1,
-        borderaxespad=0, borderpad=0,
+        borderaxespad=0, borderpad=0, columnspacing=1, handletextpad=0.4,
     )  # fmt: skip
     legend.set_in_layout(False)  # the title leaves room for it, and it may extend over a neighbouring chart
 

@@ -12,9 +12,9 @@ from .commit import LatencyBreakdown, latency_breakdown, typical_commit
 from .comparison import compare
 from .experiments.outcomes import Outcome
 from .experiments.run import Run
+from .experiments.speedup import median_speedups
 from .load import Load
 from .prediction import quantile
-from .speedup import median_speedups
 
 LATENCIES = ("median", "p99")
 WITHIN_NOISE = "within the noise"

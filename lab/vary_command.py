@@ -16,8 +16,8 @@ from .experiments.conditions import Conditions
 from .experiments.experiment import Experiment
 from .experiments.outcomes import failed_runs, list_runs
 from .experiments.report import settings
+from .experiments.speedup import describe_speedups
 from .experiments.vocabulary import CONDITIONS
-from .speedup import describe_speedups
 from .variation import NoCommits, Sample, build_rows
 from .variation_report import describe_variation
 

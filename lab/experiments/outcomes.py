@@ -7,11 +7,11 @@ from math import inf
 from typing import NamedTuple
 
 from ..prediction import quantile
-from ..speedup import Speedups, predict_speedups
 from .experiment import Experiment
 from .measures import MEASURES
 from .run import Run
 from .run_summary import NO_VIOLATION_NOTE, applicable_measures, format_measure, unfired_triggers, unmet_expectations
+from .speedup import Speedups, predict_speedups
 
 _MAX_LISTED_RUNS = 10
 

@@ -159,6 +159,7 @@ def test_only_the_simulation_can_reach_the_switches():
     }
     assert users(r"simulation\.world|\.world import") == {
         "lab/experiment_command.py",
+        "lab/vary_command.py",
         "lab/figure16.py",
         "lab/search_command.py",
         "lab/simulation/search.py",

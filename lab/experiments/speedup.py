@@ -6,30 +6,44 @@ from collections.abc import Mapping, Sequence
 from math import inf
 from statistics import median
 
-from .experiments.conditions import Conditions
-from .experiments.experiment import Experiment
-from .experiments.measures import MEASURES
-from .experiments.run import Run
-from .load import Load
-from .units import duration
+from ..commit import TracedWrite
+from ..replay import Savings, estimate_savings
+from ..units import duration
+from .conditions import Conditions
+from .experiment import Experiment
+from .measures import MEASURES
+from .run import Run
 
 Speedups = Mapping[str, Mapping[str, float]]
 """The predicted ``median`` and ``p99``, by the part that is twice as fast: ``disk`` or ``network``."""
 
 _LABELS = {"disk": "disks that are twice as fast", "network": "a network that is twice as fast"}
+_MAX_REPLAYED_WRITES = 5000
+
+
+def traced_writes(run: Run) -> list[TracedWrite]:
+    """Return the acknowledged writes of the measured part whose stages are known."""
+    traces = {(stages.node, stages.trace["index"]): stages.trace for stages in run.stages}
+    return [
+        TracedWrite(write.began, write.ended - write.began, traces[write.node, write.entry])
+        for write in run.writes
+        if write.entry and write.ended >= run.experiment.measured and (write.node, write.entry) in traces
+    ]
+
+
+def replay_savings(experiment: Experiment, writes: Sequence[TracedWrite]) -> Savings:
+    return estimate_savings(writes[-_MAX_REPLAYED_WRITES:], batching=experiment.batching)
 
 
 def predict_speedups(run: Run) -> Speedups:
     """Return no prediction if the model in ``replay`` does not describe this run."""
-    if not (run.experiment.is_steady and run.stages) or run.violations or _has_unmodelled_links(run.experiment):
+    if not run.experiment.is_steady or run.violations or _has_unmodelled_links(run.experiment):
         return {}
-    try:
-        savings = Load.from_run(run).savings
-    except ValueError:
-        return {}
+    writes = traced_writes(run)
     typical, tail = MEASURES["median"].evaluate(run), MEASURES["p99"].evaluate(run)
-    if tail == inf:
+    if not writes or tail == inf:
         return {}
+    savings = replay_savings(run.experiment, writes)
     speedups = {"disk": {"median": typical - savings.disk, "p99": tail - savings.disk_p99}}
     if len(run.experiment.nodes) > 1:
         speedups["network"] = {"median": typical - savings.network, "p99": tail - savings.network_p99}
