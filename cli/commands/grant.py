@@ -74,7 +74,9 @@ def list_(run: Invocation) -> int:
     if not run.is_table:
         return run.print_data(grants)
     rows = [(grant["path"], grant["level"], grant["kind"], grant["name"]) for grant in grants]
-    return run.print_table(rows, ("Path", "Level", "Kind", "Name")) if rows else run.echo("No grants.")
+    if not rows:
+        return run.echo("No grants, among those that you may read.")
+    return run.print_table(rows, ("Path", "Level", "Kind", "Name"))
 
 
 GRANT = Group(

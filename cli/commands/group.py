@@ -103,7 +103,8 @@ def _change_members(run: Invocation, action: str) -> int:
         if action == "remove" and absent:  # The user may still have the group's access through a subgroup.
             raise CommandError(f"Nothing was changed. These are not direct members of {name}: {format_names(absent)}")
         body = {f"{action}_member_entity_ids": list(ids.values())}
-        result = extract_data(run, run.echoing_client.write(f"identity/group/name/{name}", body))
+        # A write under another spelling of the name would rename the group.
+        result = extract_data(run, run.echoing_client.write(f"identity/group/name/{group['name']}", body))
     if not result:
         raise CommandError("Nothing was changed, because this server cannot add or remove single members of a group.")
     if not run.is_table:

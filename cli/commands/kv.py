@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from .. import envelope, terminal, values
+from ..client import ClientError, response_data
 from ..command import ONE, Arity, Command, Group, Lazy
 from ..envelope import Secret
 from ..errors import CommandError
@@ -20,10 +21,10 @@ from .kv_mount import (
     VERSIONS,
     KvLocation,
     folder_hint,
-    is_mistaken_api_path,
     locate,
     parse_versions,
     split_data_and_metadata,
+    warn_about_mistaken_deletion,
 )
 from .kv_projects import warn_after_deletion, warn_after_move
 from .kv_warnings import can_warn, read_after_write, read_before_write, warn_about_changes
@@ -124,8 +125,7 @@ def delete(run: Invocation) -> int:
     path = location.path("data")
     if version_numbers and location.version == 1:
         raise CommandError("Deleting versions is not supported on KV Version 1", 1)
-    if is_mistaken_api_path(run, location):
-        terminal.warn(f"{run.hint}\n")
+    warn_about_mistaken_deletion(run, location)
     with run.on_error(f"Error deleting {path}"):
         secret = (
             run.echoing_client.write(location.path("delete"), {"versions": version_numbers})
@@ -143,6 +143,16 @@ def undelete(run: Invocation) -> int:
     return _apply_to_versions(run, "undelete")
 
 
+def _require_undeleted(run: Invocation, location: KvLocation, numbers: list[str]) -> None:
+    """As in Vault, the server ignores a version that is missing or destroyed. Raises CommandError."""
+    try:
+        versions = response_data(run.client.read(location.path("metadata"))).get("versions") or {}
+    except ClientError:  # the token may lack permission to read the metadata
+        return
+    if lost := [number for number in numbers if versions.get(number.lstrip("0"), {"destroyed": True})["destroyed"]]:
+        raise CommandError(f"These versions are missing or destroyed, and were not undeleted: {', '.join(lost)}")
+
+
 def destroy(run: Invocation) -> int:
     return _apply_to_versions(run, "destroy")
 
@@ -158,6 +168,8 @@ def _apply_to_versions(run: Invocation, action: str) -> int:
     path = location.path(action)
     with run.on_error(f"Error writing data to {path}"):
         secret = run.echoing_client.write(path, {"versions": version_numbers})
+    if action == "undelete" and can_warn(run):
+        _require_undeleted(run, location, version_numbers)
     return run.print_secret(secret) if secret else run.print_success(f"Data written to: {path}")
 
 

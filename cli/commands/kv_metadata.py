@@ -6,13 +6,12 @@ import json
 from typing import Any
 
 from ...common import durations
-from .. import terminal
 from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 from .kv import print_section, print_titled_table
-from .kv_mount import MOUNT, KvLocation, is_mistaken_api_path, locate
+from .kv_mount import MOUNT, KvLocation, locate, warn_about_mistaken_deletion
 from .kv_projects import warn_after_deletion
 from .kv_warnings import can_warn
 
@@ -74,11 +73,10 @@ def patch(run: Invocation) -> int:
 
 
 def delete(run: Invocation) -> int:
-    """Run ``kv metadata delete``: permanently delete a secret's metadata and all its versions."""
+    """Run ``kv metadata delete``: delete a secret's metadata and all its versions."""
     location = _locate_v2(run)
     path = location.path("metadata")
-    if is_mistaken_api_path(run, location):
-        terminal.warn(f"{run.hint}\n")
+    warn_about_mistaken_deletion(run, location)
     with run.on_error(f"Error deleting {path}"):
         secret = run.echoing_client.delete(path)
     if secret is None and can_warn(run):
@@ -125,7 +123,8 @@ METADATA = Group(
         Command(
             "delete",
             delete,
-            "Permanently deletes a secret, including its metadata and all versions.\n\n"
+            "Deletes a secret, including its metadata and all versions. Unless the server is a dev server, or has\n"
+            'keep_deleted_for set to 0, "caveau kv restore" can bring it back for a while.\n\n'
             "    $ caveau kv metadata delete -mount=secret db/prod",
             summary="Delete a secret and all its versions",
             usage="[options] PATH",

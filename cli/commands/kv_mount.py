@@ -6,6 +6,7 @@ import shlex
 import sys
 from typing import Any, NamedTuple
 
+from .. import terminal
 from ..client import APIError, Client, ClientError, normalize_path, response_data
 from ..envelope import Secret
 from ..errors import CommandError
@@ -83,6 +84,14 @@ def is_mistaken_api_path(run: Invocation, location: KvLocation) -> bool:
         return bool(run.hint) and run.client.read(location.path("metadata"), preflight=True) is None
     except ClientError:  # the token may lack permission to read the metadata
         return False
+
+
+def warn_about_mistaken_deletion(run: Invocation, location: KvLocation) -> None:
+    """As in Vault, deleting a missing secret succeeds, which hides these mistakes."""
+    if is_mistaken_api_path(run, location):
+        terminal.warn(f"{run.hint}\n")
+    elif run.args[0].endswith("/"):
+        terminal.warn("This deletes only a secret with the folder's name, and none of the secrets in the folder.\n")
 
 
 def folder_hint(run: Invocation, location: KvLocation) -> str:

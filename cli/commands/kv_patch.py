@@ -58,6 +58,8 @@ def _patch_or_rewrite(run: Invocation, path: str, data: dict[str, Any]) -> Secre
         try:
             return run.echoing_client.patch(path, {"data": data, "options": _cas_option(run)})
         except APIError as e:
+            if e.status == 404 and not run.hint:
+                run.hint = 'A patch needs an existing secret. Check the path, or create it with "caveau kv put".'
             if e.status not in (403, 405):
                 raise
     return _read_modify_write(run, path, data)

@@ -271,6 +271,8 @@ async def _role_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
                     profile = await inspector.profile_by_alias(mount, name)
                 elif mount.entry.type == "approle":
                     profile = await inspector.profile_by_alias(mount, await inspector.approle_id(mount, name))
+                if profile is not None and profile.entity.disabled:
+                    continue
                 acl = await inspector.policy_acl(policies, profile)
                 unevaluated = await _unevaluated_rules(inspector, policies, mount, profile)
                 policies += profile.policies if profile else ()

@@ -10,7 +10,7 @@ const REWORDINGS: [RegExp, string][] = [
   [/^another entity still has the alias (\S+)/, "A former user still has the username NAME. Delete that user first."],
   [
     /^name must have 1 to 128 letters/,
-    "A username has up to 128 letters and digits, with dots or hyphens between them.",
+    "A username has up to 128 digits and letters without accents, with dots or hyphens between them.",
   ],
   [/^an object with this name already exists/, "This name is already taken. Choose another one."],
   [/^(?:entity|group) name is already in use/, "This name is already taken. Choose another one."],

@@ -88,7 +88,8 @@ class UserRoutes(RouteGroup):
         """
         if not _USERNAME_PATTERN.fullmatch(p.name):
             raise InvalidRequest(
-                "name must have 1 to 128 letters, digits, dots or hyphens, and begin and end with a letter or digit"
+                "name must have 1 to 128 letters without accents, digits, dots or hyphens, and begin and end with a "
+                "letter or digit"
             )
         if p.password and p.password_hash:
             raise InvalidRequest("only one of password or password_hash may be provided")

@@ -42,6 +42,7 @@ def members(run, group):
 def test_a_group_is_managed_by_names(run):
     run("group add -user=ann -policy=media family")
     run("group add-member Family bob cy")
+    assert run("group show -format=json family")["name"] == "family"
     run("group remove-member family ann")
     run("grant add -group=family secret/family/")
     shown = run("group show family")
@@ -109,3 +110,11 @@ def test_a_server_that_ignores_the_change_is_no_success(run, monkeypatch):
         assert "cannot add or remove" in run("group add-member family bob", code=2)
         assert members(run, "family") == ["ann"]
         assert [user["groups"] for user in run("user list -format=json")] == [["family"], []]
+
+
+def test_who_can_omits_a_disabled_users_account(run, api):
+    api.write("identity/user", {"name": "dee", "password": "correct horse", "grants": {"secret/dee/": "reader"}})
+    assert "dee" in run("who-can secret/dee/a").replace("dee/", "")
+    run("user disable dee")
+    assert "dee" not in run("who-can secret/dee/a").replace("dee/", "")
+    api.require("DELETE", "identity/entity/name/dee")

@@ -264,3 +264,7 @@ async def test_a_truncated_list_of_grants_has_a_warning(server, ann, monkeypatch
     response = await server.call("read", "sys/grants")
     assert len(response.data["grants"]) == 1
     assert "truncated" in response.warnings[0]
+
+
+async def test_a_star_is_reported_as_no_wildcard(server, ann):
+    assert "no wildcards" in (await server.grant("ann", {"v2/family/*": "reader"})).warnings[0]
