@@ -240,11 +240,16 @@ class Accounts:
                 await subrequests.send("delete", path)
                 return True
             return False
-        mount = await self._mount_of(req, login)
-        if not subrequests.may_if_enabled(mount, "delete", path):
+        if not await self.may_delete(req, login):
             return False
+        mount = await self._mount_of(req, login)
         await mount.call_engine(root_view(req), "delete", path)
         return True
+
+    async def may_delete(self, req: CoreRequest, login: Login) -> bool:
+        """Return whether the caller's policies allow deleting the user of a userpass login."""
+        mount = await self._mount_of(req, login)
+        return Subrequests(req, login.point).may_if_enabled(mount, "delete", f"users/{login.username}")
 
     async def account_of(self, req: CoreRequest, login: Login) -> Account | None:
         """Return the account of a userpass login, or None for another login or if it does not exist."""

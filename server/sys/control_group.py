@@ -35,7 +35,8 @@ class ControlGroupRoutes(RouteGroup):
         """Read the status of a pending request, with its requester and approvals.
 
         request_path is relative to request_namespace, which is a full path, and is empty for the root namespace.
-        Only the requester and those who can approve the request see its data.
+        Only the requester and those who can approve the request see its data. requester_token_invalid is set if the
+        request can no longer run, because the token that sent it has expired or was revoked.
         """
         entry = await self._wrapping_token(req, p)
         pending = await control_group.load_pending_request(root_view(req), entry)
@@ -54,7 +55,7 @@ class ControlGroupRoutes(RouteGroup):
             "authorizations": [
                 {"entity_id": approval.entity_id, "entity_name": approval.entity_name} for approval in tally.approvals
             ],
-        }
+        } | ({} if token else {"requester_token_invalid": True})
 
     async def _wrapping_token(self, req: CoreRequest, p: PendingRequestParams) -> TokenEntry:
         """Return the wrapping token of a pending request. Raises InvalidRequest if the accessor is invalid.

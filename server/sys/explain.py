@@ -45,7 +45,8 @@ class ExplainRoutes(RouteGroup):
     async def explain(self, req: CoreRequest, p: ExplainParams) -> Response:
         """Check whether a token may perform an operation, and which policy rule decides.
 
-        The response contains the path of the rule, and what each policy contributes to it.
+        The response contains the path of the rule, and what each policy contributes to it. If the path lacks the
+        data/ or metadata/ that KV version 2 requires, suggested_path has it.
         """
         token, warnings = await self._requested_token(req, p), []
         explanation = await explain_decision(self.inspector, req, token, p.path, p.operation, p.parameters, p.wrap_ttl)
@@ -53,6 +54,8 @@ class ExplainRoutes(RouteGroup):
         route = (await target.resolve(req, relative_path, explanation["operation"])).route
         if route is None or (route.hidden and route.template == _ANY_PATH):
             warnings.append(_UNKNOWN_OPERATION_WARNING)
+            if route is not None and (mount := target.routing.mount_of(relative_path)):
+                explanation |= _kv_v2_suggestion(explanation, relative_path.removeprefix(mount.point))
         if not explanation["allowed"] and (missing := await self.inspector.missing_policies(req, token)):
             warnings.append(f"The token has policies that do not exist: {', '.join(missing)}")
         return Response(explanation, warnings=warnings)
@@ -111,6 +114,14 @@ async def explain_decision(
         "policies": {"root": ["root"]} if decision.root else acl.sources(decision.path) | granted,
         "reason": decision.reason or _allow_reason(decision, operation, sudo=bool(route and route.sudo)),
     }
+
+
+def _kv_v2_suggestion(explanation: Mapping[str, Any], name: str) -> dict[str, str]:
+    """Return the field with the API path for the secret or folder ``name``, with which the explained path ends."""
+    section = "metadata" if explanation["operation"] in ("list", "scan") else "data"
+    if not name or name.startswith(("data/", "metadata/")):  # Then the operation is what is wrong.
+        return {}
+    return {"suggested_path": f"{explanation['path'].removesuffix(name)}{section}/{name}"}
 
 
 def _allow_reason(decision: Decision, operation: str, *, sudo: bool) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from math import inf
 from typing import Annotated, Any
@@ -16,7 +15,6 @@ from ...framework.formats.base64text import decode_text
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Advice
 from ...framework.metrics import Metrics
-from ...framework.toolkit.kv_backend import KvBackend
 from ...framework.vault_policies import check_policy
 from ...framework.vault_types import no_problem
 from ...framework.wire import INT, MOMENT, SECONDS, name_wire
@@ -25,15 +23,13 @@ from ..access.policy.passwords import PasswordPolicies
 from ..access.policy.policies import PolicyStore, StoredPolicy
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..mounts.mounts import Mount, Router
+from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
 from .base import measured
+from .policy_rules import rules_without_effect
 
 _MAX_NAME_LENGTH = 512
 _ENTROPY_SOURCES = ("", "platform", "seal")
-_MAX_WARNINGS = 10
-# Policies from Vault Enterprise name paths in these mounts that do not exist here, which should not cause warnings.
-_SYSTEM_MOUNTS = ("sys/", "identity/", "cubbyhole/")
 _MISSING_POLICY_MESSAGE = "'policy' parameter not supplied or empty"
 _STORED_SETTING_NAMES = {
     "cas_required": "cas_required",
@@ -284,47 +280,3 @@ def _policy_settings(now: float, p: PolicyParams, old: StoredPolicy | None) -> d
 def _event_advice(policy: Policy) -> list[str]:
     warning = event_types_warning([pattern for rule in policy.rules for pattern in rule.event_types])
     return [Advice(f"subscribe_event_types {warning}")] if warning else []
-
-
-async def rules_without_effect(router: Router, policy: Policy) -> list[str]:
-    """Return warnings for the first rules of a policy that match no request, because the mounted engine has no such
-    path.
-
-    Rules for mounts that do not exist yet are not checked. The usual cause is KV version 2: a rule for ``secret/app``
-    has no effect, since the API path is ``secret/data/app``.
-    """
-    warnings: list[str] = []
-    yielder = CooperativeYield()
-    for rule in policy.rules:
-        if len(warnings) == _MAX_WARNINGS:
-            break
-        await yielder.maybe_yield()
-        literal_prefix = re.split(r"\*|(?:^|/)\+", rule.path, maxsplit=1)[0]  # the part before wildcards
-        match = None if "{{" in rule.path else router.match(literal_prefix)
-        if match is not None and not _may_match(*match, ends=literal_prefix == rule.path):
-            warnings.append(_ineffective_rule_warning(match[0], rule.path))
-    return warnings
-
-
-def _may_match(mount: Mount, relative_path: str, *, ends: bool) -> bool:
-    """Return whether a rule's literal prefix, relative to a mount, could match one of the engine's routes.
-
-    ``ends`` is true if the rule has no wildcard after the prefix.
-    """
-    if not relative_path or mount.point in _SYSTEM_MOUNTS or "" in (segments := mount.engine.first_segments()):
-        return True
-    first, slash, _ = relative_path.partition("/")
-    return first in segments if slash or ends else any(segment.startswith(first) for segment in segments)
-
-
-def _ineffective_rule_warning(mount: Mount, path: str) -> str:
-    """Return the warning for a rule without effect, with the correct paths if the mount is KV version 2."""
-    engine, point = mount.engine, mount.point
-    rest = path.removeprefix(point)
-    if isinstance(engine, KvBackend):
-        data, metadata = (point + api_path for api_path in (engine.data_path(rest), engine.metadata_path(rest)))
-        return (
-            f'The rule for "{path}" has no effect, because {point} is a KV version 2 mount. Use "{data}" '
-            f'for the data, and "{metadata}" to list and delete secrets.'
-        )
-    return f'The rule for "{path}" has no effect, because the {mount.entry.type} engine at {point} has no such path.'

@@ -110,9 +110,12 @@ class ConfigRoutes(IssuanceBase):
         return AcmeSettings() if raw is None else AcmeSettings.load(raw)
 
     @read("config/acme")
-    async def read_acme(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the settings of ACME."""
-        return (await self.acme_settings(req.storage)).wire()
+    async def read_acme(self, req: Request, p: NoParams) -> Response:
+        """Show the settings of ACME. A warning says if ACME is enabled, and one of its roles has been deleted."""
+        settings = await self.acme_settings(req.storage)
+        missing = await self._missing_roles(req.storage, settings) if settings.enabled else []
+        warnings = [f"The role {role} no longer exists, so ACME clients cannot use it." for role in missing]
+        return Response(settings.wire(), warnings=warnings)
 
     @update("config/acme")
     async def write_acme(self, req: Request, p: SettingsParams) -> Response:
@@ -146,6 +149,10 @@ class ConfigRoutes(IssuanceBase):
                 req.try_setting(Trial("the test of dns_resolver", partial(probe_resolver, resolver), (resolver,)))
         return Response(settings.wire(), warnings=[*map(Advice, warnings)])
 
+    async def _missing_roles(self, storage: ReadView, settings: AcmeSettings) -> list[str]:
+        named = {*settings.allowed_roles, settings.default_role or ANY} - {ANY}
+        return [role for role in sorted(named) if not await self.has_role(storage, role)]
+
     async def _validate_settings(self, storage: ReadView, settings: AcmeSettings) -> None:
         """Raise InvalidRequest for settings that cannot work."""
         if settings.eab_policy not in _EAB_POLICIES:
@@ -156,9 +163,8 @@ class ConfigRoutes(IssuanceBase):
         for name in ("allowed_roles", "allowed_issuers"):
             if not getattr(settings, name):
                 raise InvalidRequest(f"{name} is empty: use * for all, or enabled=false to disable ACME")
-        for role in {*settings.allowed_roles, settings.default_role or ANY} - {ANY}:
-            if not await self.has_role(storage, role):
-                raise InvalidRequest(f"role {role} does not exist")
+        if missing := await self._missing_roles(storage, settings):
+            raise InvalidRequest(f"role {missing[0]} does not exist")
         if settings.default_role and not {settings.default_role, ANY} & {*settings.allowed_roles}:
             raise InvalidRequest(f"role {settings.default_role} of default_directory_policy is not in allowed_roles")
         for issuer in {*settings.allowed_issuers} - {ANY}:

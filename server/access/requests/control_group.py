@@ -209,6 +209,8 @@ class ControlGroups:
         profile = await self.entity_profile(pending, caller.entity_id)
         if profile is None:
             raise PermissionDenied
+        if await self._tokens.lookup(root_view(req), pending.token) is None:
+            return False, "This approval does not count, because the requester's token has expired or was revoked."
         requesters, problem = await self._requesters(root_view(req), pending), ""
         factors = _satisfied_by(profile, pending, requesters)
         # A stored approval does not record its token, and later counts for every factor of the approver's groups.

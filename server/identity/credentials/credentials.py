@@ -139,9 +139,13 @@ class Kind:
     The events in ``revoked_by`` call ``revoke``, except that a repair calls ``revoke_all`` or else deletes ``folder``.
     The events in ``invalid_after`` need no action, because they remove something on which the credential depends. Those
     in ``suspended_by`` do the same, but can be undone. ``folder`` is where each namespace stores the credentials.
+
+    ``label`` is the plain name that a confirmation shows, which similar kinds share. With ``auth_type``, only an entity
+    with a login of that auth method can have the credential.
     """
 
     name: str
+    label: str
     obtained_by: str
     revoked_by: Collection[Event] = ()
     revoke: Callable[[CredentialRevoker, Revocation], Awaitable[None]] | None = None
@@ -149,6 +153,7 @@ class Kind:
     folder: str = ""
     invalid_after: Collection[Event] = ()
     suspended_by: Collection[Event] = ()
+    auth_type: str = ""
 
 
 @record_class
@@ -414,6 +419,7 @@ _MACHINE_REMOVED: Final = {*_ID_REMOVED, Event.ACCOUNT_DELETED, Event.ALIAS_REMO
 
 TOKEN: Final = Kind(
     "Token, with its child tokens",
+    "sessions",
     "A user who logs in",
     revoked_by={*_ALL_SESSIONS, *_DELETION, Event.REPAIRED},
     revoke=CredentialRevoker._revoke_sessions,
@@ -426,6 +432,7 @@ KINDS: Final = (
     TOKEN,
     Kind(
         "Batch token from a login",
+        "sessions",
         "A user whose auth method issues batch tokens",
         revoked_by={Event.REPAIRED},
         revoke_all=lambda store, tokens, prefixes: tokens.revoke_batch_tokens(store, prefixes),
@@ -434,21 +441,25 @@ KINDS: Final = (
     ),
     Kind(
         "Lease, such as a database login",
+        "dynamic credentials",
         "A service token or its batch token, if their policies allow it",
         invalid_after={*TOKEN.revoked_by, Event.LOGGED_OUT, Event.AUTH_DISABLED},
     ),
     Kind(
         "Lease of a batch token from a login",
+        "dynamic credentials",
         "A batch token whose policies allow it",
         invalid_after={*TOKEN.revoked_by, Event.AUTH_DISABLED},
     ),
     Kind(
         "Orphan token or wrapping token",
+        "orphan and wrapping tokens",
         "A token whose policies allow it",
         invalid_after={Event.REPAIRED},
     ),
     Kind(
         "Login that waits for MFA",
+        "unfinished logins",
         "A user who has passed the first factor",
         revoked_by={*_ALL_SESSIONS, *_LOGIN_REMOVED, *_ID_REMOVED, Event.DISABLED},
         revoke=CredentialRevoker._discard_pending_logins,
@@ -457,6 +468,7 @@ KINDS: Final = (
     ),
     Kind(
         "OIDC authorization code",
+        "unfinished logins",
         "A token with an entity that is assigned to the client",
         revoked_by={*_ALL_SESSIONS, Event.DISABLED},
         revoke=CredentialRevoker._revoke_access_tokens,
@@ -464,6 +476,7 @@ KINDS: Final = (
     ),
     Kind(
         "OIDC refresh token with its access tokens, or login to a protected application",
+        "logins to applications",
         "An application that a direct login has authorized",
         revoked_by={*_ALL_SESSIONS, *_LOGIN_REMOVED, *_ID_REMOVED, Event.AUTH_DISABLED, Event.DISABLED, Event.REPAIRED},
         revoke=CredentialRevoker._revoke_refresh_tokens,
@@ -472,6 +485,7 @@ KINDS: Final = (
     ),
     Kind(
         "OIDC access token without a refresh token",
+        "logins to applications",
         "An application with an authorization code",
         revoked_by={*_ALL_SESSIONS, Event.DISABLED, Event.OFFBOARDED},
         revoke=CredentialRevoker._revoke_access_tokens,
@@ -479,13 +493,16 @@ KINDS: Final = (
     ),
     Kind(
         "Invitation for the user",
+        "their own invitation",
         "A caller who may set the user's password",
         revoked_by={*_RECOVERY, *_PASSWORD_REPLACED, *_ID_REMOVED, *_LOGIN_SUSPENDED, Event.REPAIRED},
         revoke=CredentialRevoker._withdraw_invitation,
         folder="identity/invitation/",
+        auth_type="userpass",
     ),
     Kind(
         "Invitation that the user issued",
+        "invitations for others",
         "A user who may set another user's password",
         revoked_by={*_THEFT, Event.DISABLED, Event.OFFBOARDED},
         revoke=CredentialRevoker._withdraw_issued_invitations,
@@ -493,6 +510,7 @@ KINDS: Final = (
     ),
     Kind(
         "Approval that the user gave to a pending request",
+        "approvals of pending requests",
         "A member of a group that the control group names",
         revoked_by={*_THEFT, Event.OFFBOARDED},
         revoke=CredentialRevoker._withdraw_approvals,
@@ -501,6 +519,7 @@ KINDS: Final = (
     ),
     Kind(
         "Unused join code that the user issued",
+        "join codes for others",
         "A user who may generate a machine's secret ID",
         revoked_by={*_THEFT, *_DELETION, Event.DISABLED},
         revoke=CredentialRevoker._revoke_join_codes,
@@ -508,6 +527,7 @@ KINDS: Final = (
     ),
     Kind(
         "Unused Raft join token that the user issued",
+        "Raft join tokens",
         "A user with `sudo` on `sys/storage/raft/join-token`",
         revoked_by={*_THEFT, *_DELETION, Event.DISABLED, Event.REPAIRED},
         revoke=CredentialRevoker._revoke_join_tokens,
@@ -515,19 +535,24 @@ KINDS: Final = (
     ),
     Kind(
         "Passkey in place of a password",
+        "logins with a passkey",
         "A direct login with the password or a current factor, or an invited user",
         invalid_after={*_RECOVERY, *_DELETION, *_PASSWORD_REPLACED},
         suspended_by=_LOGIN_SUSPENDED,
+        auth_type="userpass",
     ),
     Kind(
         "Passkey of a user without 2FA, as a future second factor",
+        "passkeys that are not second factors",
         "A direct login with the password, or an invited user",
         revoked_by={*_PASSWORD_REPLACED, Event.PASSWORD_RESET},
         revoke=CredentialRevoker._remove_passkeys,
         invalid_after={Event.LOST_PHONE, *_DELETION},
+        auth_type="userpass",
     ),
     Kind(
         "Second factor: TOTP key, recovery code or passkey",
+        "second factors",
         "A direct login with proof of a current factor, or an MFA administrator",
         revoked_by={Event.LOST_PHONE},
         revoke=CredentialRevoker._remove_factors,
@@ -536,6 +561,7 @@ KINDS: Final = (
     ),
     Kind(
         "Webhook",
+        "webhooks",
         "A token that may write the webhook and subscribe to its events",
         revoked_by={*_THEFT, Event.OFFBOARDED},
         revoke=CredentialRevoker._revoke_webhooks,
@@ -544,21 +570,30 @@ KINDS: Final = (
     ),
     Kind(
         "Certificate of a machine",
+        "TLS certificates",
         "A machine that has been given its names",
         revoked_by={*_MACHINE_REMOVED, Event.MACHINE_REVOKED, Event.DISABLED},
         revoke=CredentialRevoker._revoke_certificates,
         folder=MACHINE_CERTIFICATES,
+        auth_type="approle",
     ),
     Kind(  # This follows the certificates, because it deletes their list.
         "Name for a machine's certificates",
+        "DNS names",
         "A machine, from a user who may update its AppRole and use `sign-verbatim`",
         revoked_by=_MACHINE_REMOVED,
         revoke=CredentialRevoker._release_certificate_names,
         folder=MACHINE_CERTIFICATES,
+        auth_type="approle",
     ),
-    Kind("ID token or identity token", "An application with an authorization code, or a token with an entity"),
+    Kind(
+        "ID token or identity token",
+        "ID tokens",
+        "An application with an authorization code, or a token with an entity",
+    ),
     Kind(
         "AppRole secret ID that the user generated, or another certificate without a lease",
+        "secret IDs and other certificates",
         "A token whose policies allow it",
     ),
 )

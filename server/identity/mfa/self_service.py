@@ -267,7 +267,11 @@ class SelfServiceRoutes(RouteGroup):
 
     @list_("mfa/status", node="active", not_in_vault=True)
     async def list_two_factor_status(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the IDs of all entities, with their two-factor authentication status."""
+        """List the IDs of all entities, with their two-factor authentication status.
+
+        passkey_only is set for a user without a password, and needs_passkey for one whose only second factor is a
+        passkey. Turning off passkeys locks both out.
+        """
         entities = self.identity.entities.items(self.identity.view(req))
         return list_response({entity.id: await self._entity_status(req, entity.id) async for _, entity in entities})
 
@@ -302,7 +306,8 @@ class SelfServiceRoutes(RouteGroup):
         """Return an entity's name and 2FA status in the format of the API. Raises NotFound if it does not exist."""
         profile = await self.identity.profile_of(req, entity_id)
         status = await self.two_factor.status(req, profile)
-        return {"name": profile.entity.name} | await self._format_status(req, profile, status)
+        data = {"name": profile.entity.name} | await self._format_status(req, profile, status)
+        return data | {"needs_passkey": True} if status.passkeys and status.needs_passkey else data
 
     async def _format_status(self, req: CoreRequest, profile: Profile, status: TwoFactorStatus) -> dict[str, Any]:
         """Format a 2FA status for the API, with ``passkey_only`` if the user has no password for 2FA to protect."""

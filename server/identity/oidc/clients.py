@@ -216,7 +216,7 @@ class AssignmentParams(Name, fields_of=Assignment): ...
 
 class AssignmentRoutes(OidcEngine):
     @update("oidc/assignment/{name}", exists="oidc_exists")
-    async def write_oidc_assignment(self, req: CoreRequest, p: AssignmentParams) -> None:
+    async def write_oidc_assignment(self, req: CoreRequest, p: AssignmentParams) -> Response | None:
         """Create or update an assignment. Its entities and groups may log in to the clients that use it."""
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'modification of assignment "{p.name}" not allowed')
@@ -224,6 +224,9 @@ class AssignmentRoutes(OidcEngine):
         assignment = replace(old, **requested_changes(p))
         self.oidc.assignments.put(req.storage, p.name, assignment)
         req.try_setting(Trial("the test of the IDs", partial(self._try_ids, req, assignment), ()))
+        if assignment.entity_ids or assignment.group_ids:
+            return None
+        return Response(warnings=[Advice("No user or group is selected, so this assignment lets nobody log in.")])
 
     async def _try_ids(self, req: CoreRequest, assignment: Assignment) -> None:
         """Raise InvalidRequest for an entity or group that does not exist, if the caller may read it."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -47,6 +47,7 @@ _MAX_LEASES: Final = 1000  # The response waits for at most this many leases to 
 _LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
 _CONCURRENT_REVOCATIONS: Final = 8
 _PENDING_REASON: Final = "its revocation has not finished yet, and continues in the background"
+_NOT_PERMITTED_REASON: Final = "you do not have permission to delete this user, who can still log in"
 _LEFTOVER_WARNINGS: Final = {
     "database_leftover": "A database may still have open sessions or a role of this account. Run: caveau status",
     "ldap_leftover": "An LDAP account of this user may still have access. Run: caveau status",
@@ -127,6 +128,22 @@ class Offboarding:
         req.after_commit.append(partial(self._revoke_leases, pending, remaining, report))
         return Response(report, warnings=[*warnings, *revoked.warnings])
 
+    async def remaining_logins(self, req: CoreRequest, entity: Entity, logins: Iterable[Login]) -> Remaining:
+        """Return the logins that the caller's offboarding of an entity would report, without changing anything."""
+        subrequests, remaining = Subrequests(req), Remaining()
+        may_offboard = subrequests.may("update", f"identity/entity/id/{entity.id}/offboard")
+        for login in logins:
+            # Only a caller who could find it out in another way learns that an account no longer exists.
+            may_know = may_offboard or subrequests.may("read", f"{login.point}users/{login.username}")
+            if _has_no_account(login) or (may_know and not await self.accounts.may_exist(req, login)):
+                continue
+            reason = _reason_to_keep(login)
+            if not reason and not await self.accounts.may_delete(req, login):
+                reason = _NOT_PERMITTED_REASON
+            if reason:
+                remaining.append(_report_item("login", visible_name(req, entity, login), reason))
+        return remaining
+
     async def _oidc_client_sessions(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Report the OIDC clients that may still hold their own session for the entity."""
         profile = await self.identity.profile_of(req, entity.id)
@@ -140,7 +157,7 @@ class Offboarding:
 
     async def _delete_login(self, req: CoreRequest, entity: Entity, login: Login) -> Remaining:
         """Delete a current userpass user. Report any other account, and a login that has issued batch tokens."""
-        if login.is_purged or (login.alias is None and login.type == "token"):  # The latter has never had an account.
+        if _has_no_account(login):
             return []
         name, remaining = visible_name(req, entity, login), Remaining()
         token_types = (login.entry.config.token_type if login.entry else None) or ""
@@ -156,14 +173,9 @@ class Offboarding:
 
     async def _delete_account(self, req: CoreRequest, login: Login) -> str:
         """Return why the account of a login remains, or "" if it was deleted."""
-        if login.alias is None:
-            return "this former login can log in again as a new entity: remove its account, unless someone else uses it"
-        if login.type != "userpass":
-            reason = "remove the account where it is managed, or it can log in again as a new entity"
-            return reason + "; for an AppRole, run: caveau machine remove NAME" * (login.type == "approle")
-        if not await self.accounts.delete(req, login):
-            return "you do not have permission to delete this user, who can still log in"
-        return ""
+        if reason := _reason_to_keep(login):
+            return reason
+        return "" if await self.accounts.delete(req, login) else _NOT_PERMITTED_REASON
 
     async def _delete_entity(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Delete the entity. If that needs a permission for MFA that the caller lacks, disable it and report that
@@ -243,6 +255,20 @@ async def readable_secrets(req: CoreRequest, store: Store, entity: Entity) -> tu
             return [], [f"The secrets that this user could read are not listed. Listing them requires {permissions}."]
         secrets, warnings = response.data["keys"], list(response.warnings)
     return secrets, warnings
+
+
+def _has_no_account(login: Login) -> bool:
+    return login.is_purged or (login.alias is None and login.type == "token")  # The latter has never had one.
+
+
+def _reason_to_keep(login: Login) -> str:
+    """Return why no offboarding deletes the account of a login, or "" for a current userpass user."""
+    if login.alias is None:
+        return "this former login can log in again as a new entity: remove its account, unless someone else uses it"
+    if login.type != "userpass":
+        reason = "remove the account where it is managed, or it can log in again as a new entity"
+        return reason + "; for an AppRole, run: caveau machine remove NAME" * (login.type == "approle")
+    return ""
 
 
 def _report_item(kind: str, name: str, reason: str) -> dict[str, str]:

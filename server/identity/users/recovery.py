@@ -17,9 +17,12 @@ from ..store.mfa_records import PASSKEY_METHOD_ID, Enforcement
 from ..store.records import Entity, Profile
 from ..store.store import IdentityStore
 
+DISABLED_WARNING: Final = (
+    "The user is disabled. Enable them before you create an invitation, because enabling withdraws it."
+)
 # The user takes these steps in this order. A key would keep an invitation from creating a passkey.
 _STEPS: Final = {
-    "enable": "The user is disabled. Enable them before you create an invitation, because enabling withdraws it.",
+    "enable": DISABLED_WARNING,
     "set_password": "An account of the user at {mount} has no password, and no passkey for it. Reset its password.",
     "invite": (
         "The enforcement {enforcement} requires a passkey. An administrator who manages MFA must reset the password "

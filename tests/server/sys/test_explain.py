@@ -105,3 +105,17 @@ async def test_policies_that_do_not_exist_are_named(server):
     token = await server.token(["mistyped"])
     response = await server.call("update", "sys/internal/acl/explain", {"token": token, "path": "kv-v1/a"})
     assert list(response.warnings) == ["The token has policies that do not exist: mistyped"]
+
+
+@pytest.mark.parametrize(
+    ("path", "operation", "suggested"),
+    [
+        ("kv-v2/config/db", "read", "kv-v2/data/config/db"),
+        ("kv-v2/app", "list", "kv-v2/metadata/app/"),
+        ("kv-v2/data/app", "list", None),
+        ("kv-v2/data/app", "read", None),
+        ("kv-v1/app", "read", None),
+    ],
+)
+async def test_the_api_path_of_kv_version_2_is_suggested(server, token, path, operation, suggested):
+    assert (await explain(server, token=token, path=path, operation=operation)).get("suggested_path") == suggested

@@ -346,6 +346,6 @@ async def test_the_legacy_list_endpoint_applies_the_list_filter(server):
 
 
 async def test_the_warnings_about_rules_without_effect_are_limited(server, monkeypatch):
-    monkeypatch.setattr("caveau.server.sys.policies._MAX_WARNINGS", 2)
+    monkeypatch.setattr("caveau.server.sys.policy_rules._MAX_WARNINGS", 2)
     rules = "\n".join(f'path "kv-v2/{name}" {{ capabilities = ["read"] }}' for name in "abc")
     assert len((await server.call("update", "sys/policies/acl/p", {"policy": rules})).warnings) == 2

@@ -25,6 +25,16 @@ async def test_omitted_settings_are_kept(acme):
     assert (await acme("read", "config/acme")).data == expected
 
 
+async def test_reading_the_settings_warns_about_a_deleted_role(acme):
+    await acme("update", "roles/web")
+    await acme("update", "config/acme", enabled=True, allowed_roles="web")
+    assert not (await acme("read", "config/acme")).warnings
+    await acme("delete", "roles/web")
+    assert "The role web no longer exists" in (await acme("read", "config/acme")).warnings[0]
+    await acme("update", "config/acme", enabled=False)
+    assert not (await acme("read", "config/acme")).warnings
+
+
 @pytest.mark.parametrize(
     ("settings", "cause"),
     [

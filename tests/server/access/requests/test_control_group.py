@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from functools import partial
 from unittest.mock import AsyncMock
 
 import pytest
@@ -321,6 +322,15 @@ async def test_a_held_request_fails_after_its_token_is_revoked(server, people):
     await server.call("update", "auth/token/revoke", {"token": requester})
     with pytest.raises(PermissionDenied):
         await unwrap(server, token)
+
+
+async def test_a_request_whose_token_is_revoked_cannot_be_approved(server, people):
+    requester, approver, _, accessor = await people.waiting()
+    status = partial(server.call, "update", "sys/control-group/request", {"accessor": accessor})
+    assert "requester_token_invalid" not in (await status()).data
+    await server.call("update", "auth/token/revoke", {"token": requester})
+    await assert_not_counted(server, approver, accessor, "was revoked")
+    assert (await status()).data["requester_token_invalid"]
 
 
 async def test_the_token_can_do_nothing_else(server, people):

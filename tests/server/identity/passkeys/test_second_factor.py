@@ -43,6 +43,17 @@ async def test_a_passkey_is_an_alternative_to_the_app_and_clients_still_see_one_
     assert await server.validate_with(login, device)
 
 
+async def test_the_status_names_the_users_whose_only_second_factor_is_a_passkey(server):
+    async def is_named():
+        statuses = (await server.call("list", "identity/mfa/status")).data["key_info"]
+        return any(status.get("needs_passkey") for status in statuses.values())
+
+    device = await server.add_passkey()
+    assert not await is_named()
+    await server.require_passkey(device)
+    assert await is_named()
+
+
 async def test_only_the_users_own_signature_for_this_login_is_accepted(server):
     device = await server.add_passkey()
     await server.require_passkey(device)

@@ -200,3 +200,10 @@ async def test_a_page_load_through_a_service_worker_leads_to_the_login(http):
 async def test_an_ipv6_host_is_accepted_as_each_proxy_spells_it(server, http, host):
     await server.call("update", CLIENT, {"protected_address": APP.replace("app.example", "[fd00::1]")})
     assert await Visitor(http, f"/gate/app/@?host={host}").status() == 302
+
+
+async def test_an_assignment_that_admits_nobody_gets_advice(server):
+    path = "identity/oidc/assignment/empty"
+    assert not (await server.call("update", path, {"group_ids": []})).warnings
+    assert "nobody" in (await server.call("update", path, {"group_ids": []}, headers=ADVICE)).warnings[0]
+    assert not (await server.call("update", path, {"entity_ids": ["*"]}, headers=ADVICE)).warnings
