@@ -127,6 +127,8 @@ def test_access_is_taken_away_where_it_is_shown(chromium, accessible, api, visit
         chromium.wait_for_text("Currently, eli")
         accessible()
         chromium.click("Remove the access of eli to secret/home/")
+        chromium.wait_for_text("access of eli to everything in secret/home/?")
+        chromium.run("document.querySelector('dialog dialog form').requestSubmit()")
         until(lambda: "Currently, eli" not in chromium.text and "Has read-only access" not in chromium.text)
     assert api.read(grants)["grants"] == {"secret/work/": "reader"}
 

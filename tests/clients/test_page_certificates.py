@@ -127,6 +127,8 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     page.fill("Name", "New CA")
     page.click("Create CA")
     page.click("Set as default")
+    page.wait_for_text("may reject these certificates")
+    page.click("Set as default")
     page.wait_for_text("New CA is now the default issuer.")
 
 

@@ -382,6 +382,7 @@ def test_users_are_directed_to_their_namespace(chromium, accessible, page_server
     chromium.fill("Username", "cleo")
     chromium.fill("Password", "of the club")
     chromium.choose("read-only", within="Access level")
+    chromium.fill("Folder or secret", "/")
     chromium.click("Add")
     chromium.wait_for_text("Password: of the club")
     card = chromium.run("return document.querySelector('pre').textContent")

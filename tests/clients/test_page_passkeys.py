@@ -141,6 +141,12 @@ def test_an_administrator_turns_passkeys_on_and_a_user_makes_one_the_second_fact
     page.click("I have saved the codes")
     page.wait_for_text("Logging in requires a passkey.")
 
+    log_in(page, replace(server, address=address))
+    page.click("Users")
+    page.click("Turn off passkeys")
+    page.wait_for_text("This affects ada.")
+    page.click("Cancel")
+
     enter_password()
     page.click("Use a code instead")
     page.fill("Recovery code for authenticator", recovery_code)

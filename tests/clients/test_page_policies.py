@@ -11,7 +11,9 @@ def _deny(path: str) -> str:
     return f'path "{path}" {{ capabilities = ["deny"] }}'
 
 
-@pytest.mark.parametrize(("path", "advice"), [("secret/bank", "secret/data/bank"), ("secret/data/*/pin", "Use +")])
+@pytest.mark.parametrize(
+    ("path", "advice"), [("secret/config/*", "secret/data/config/*"), ("secret/data/*/pin", "Use +")]
+)
 def test_the_editor_asks_before_it_saves_a_denial_that_cannot_match(page, accessible, client, name, path, advice):
     page.run("location.hash = arguments[0]", f"#/policies/{name}")
     page.fill("Rules", _deny(path))

@@ -133,7 +133,7 @@ const MFA_WARNING = /subject to MFA validation/;
 
 /** The POST requests that change nothing that the user could check. */
 const READS_AND_LOGINS =
-  /^sys\/(capabilities-self|wrapping\/lookup|leases\/lookup|control-group\/request|mfa\/validate)$|^auth\/.*\/(login|lookup)\b/;
+  /^sys\/(capabilities-self|internal\/acl\/describe|wrapping\/lookup|leases\/lookup|control-group\/request|mfa\/validate)$|^auth\/.*\/(login|lookup)\b/;
 
 /** Explain why a request got no response. A proxy's redirect to its login page looks like a network error to `fetch`. */
 async function explainNetworkError(method: string, path: string): Promise<string> {

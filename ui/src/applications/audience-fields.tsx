@@ -62,6 +62,7 @@ export function AudienceFields({ value, onChange, children }: Props): JSX.Elemen
                 onChange={onChange}
               />
               {groups.length ? null : <p class="quiet">There are no groups yet.</p>}
+              {value.length ? null : <p>No group is selected, so nobody can log in.</p>}
               <Button label="New group" icon={Plus} onClick={() => setIsAddingGroup(true)} />
             </>
           )}

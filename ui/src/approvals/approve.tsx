@@ -23,6 +23,7 @@ import { isGeneratedEntityName } from "../identity/model";
 import { navigate } from "../router";
 import { verbatim } from "../translation";
 import { reportWarnings } from "../warnings";
+import { RequestSubject } from "./request-subject";
 
 const REQUEST_PATH = "sys/control-group/request";
 const AUTHORIZE_PATH = "sys/control-group/authorize";
@@ -40,6 +41,7 @@ interface ControlGroupRequest {
   request_data: Data | null;
   request_entity: { id: string; name: string };
   request_display_name: string;
+  requester_token_invalid?: true;
   authorizations: { entity_id: string; entity_name: string }[];
 }
 
@@ -77,6 +79,7 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
           const own = findPendingApproval(accessor);
           return (
             <Card title={`Request from ${verbatim(name)}`}>
+              <RequestSubject path={request.request_path} namespace={request.request_namespace} />
               <DescriptionList
                 items={[
                   ["Operation", request.request_operation],
@@ -98,7 +101,9 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
                   ],
                 ]}
               />
-              {request.approved && own ? (
+              {request.requester_token_invalid ? (
+                <p>This request can no longer run, because the session that sent it has ended.</p>
+              ) : request.approved && own ? (
                 READ_OPERATIONS.includes(request.request_operation) ? (
                   <p>The request has all required approvals. You can now open the item that you requested.</p>
                 ) : own.isWrapped ? (

@@ -6,6 +6,9 @@ import { reloadIfOutdated } from "../capabilities";
 import { errorText } from "../error-text";
 import { session } from "../session";
 import { Button } from "./button";
+import { Dialog } from "./dialog";
+import { Form } from "./form";
+import { WarningList } from "./warning-list";
 
 const TOAST_EVENT = "caveau-said";
 const TOAST_SECONDS = 6;
@@ -14,11 +17,17 @@ const UNDO_TOAST_SECONDS = 20;
 interface ToastMessage {
   text: string;
   undo?: () => Promise<unknown>;
+  /** Returns the warnings about what `undo` would do now, which the user must confirm. */
+  previewUndo?: () => Promise<string[]>;
+}
+
+interface UndoQuestion extends ToastMessage {
+  warnings: string[];
 }
 
 /** Show a temporary notification. If `undo` is given, it has an Undo button. */
-export const showToast = (text: string, undo?: ToastMessage["undo"]): void =>
-  void dispatchEvent(new CustomEvent<ToastMessage>(TOAST_EVENT, { detail: { text, undo } }));
+export const showToast = (text: string, undo?: ToastMessage["undo"], previewUndo?: ToastMessage["previewUndo"]): void =>
+  void dispatchEvent(new CustomEvent<ToastMessage>(TOAST_EVENT, { detail: { text, undo, previewUndo } }));
 
 /** Show a failed action's error as a toast. Also reload all queries if the page may be outdated. */
 export function showErrorToast(error: Error): void {
@@ -28,7 +37,9 @@ export function showErrorToast(error: Error): void {
 
 /** Renders the latest message from `showToast` until it times out. */
 export function Toast(): JSX.Element {
-  const [{ text, undo }, setMessage] = useState<ToastMessage>({ text: "" });
+  const [message, setMessage] = useState<ToastMessage>({ text: "" });
+  const { text, undo } = message;
+  const [question, setQuestion] = useState<UndoQuestion | null>(null);
   const elementRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
     let timer = 0;
@@ -49,22 +60,45 @@ export function Toast(): JSX.Element {
     () => session.subscribe(() => setMessage((shown) => (session.token && !shown.undo ? shown : { text: "" }))),
     [],
   );
+  useEffect(() => session.subscribe(() => setQuestion(null)), []);
   useLayoutEffect(() => {
     elementRef.current?.hidePopover?.(); // Older browsers lack popovers, and show the element anyway.
     elementRef.current?.showPopover?.(); // re-showing raises it above dialogs opened since
   }, [text]);
+  /** Run an undo, unless it has a warning that is not among the `confirmed` ones. */
+  const tryUndo = async (pending: ToastMessage, confirmed: string[]): Promise<void> => {
+    const warnings = (await pending.previewUndo?.()) ?? [];
+    if (warnings.some((warning) => !confirmed.includes(warning))) return setQuestion({ ...pending, warnings });
+    await pending.undo?.();
+    setQuestion(null);
+  };
+  const closeQuestion = (): void => setQuestion(null);
   const handleUndo = (): void => {
     setMessage({ text: "" });
-    undo?.().catch(showErrorToast);
+    tryUndo(message, []).catch(showErrorToast);
   };
   return (
-    <div class="toasts" role="status" popover="manual" ref={elementRef}>
-      {text ? (
-        <div class="toast">
-          {text}
-          {undo ? <Button label="Undo" icon={Undo2} onClick={handleUndo} /> : null}
-        </div>
+    <>
+      {question ? (
+        <Dialog title="Undo" onClose={closeQuestion}>
+          <Form
+            submitLabel="Undo anyway"
+            danger
+            action={() => tryUndo(question, question.warnings)}
+            onCancel={closeQuestion}
+          >
+            <WarningList warnings={question.warnings} />
+          </Form>
+        </Dialog>
       ) : null}
-    </div>
+      <div class="toasts" role="status" popover="manual" ref={elementRef}>
+        {text ? (
+          <div class="toast">
+            {text}
+            {undo ? <Button label="Undo" icon={Undo2} onClick={handleUndo} /> : null}
+          </div>
+        ) : null}
+      </div>
+    </>
   );
 }

@@ -14,6 +14,7 @@ import { Select } from "../components/select";
 import { listMounts, type Mount } from "../engines/mounts";
 import { verbatim } from "../translation";
 import { describeAlias, type Entity, entityDisplayName, IDENTITY_NAME_FIELD } from "./model";
+import { RevocationEffects } from "./revocation-effects";
 
 const ALIAS_PATH = "identity/entity-alias";
 
@@ -50,7 +51,8 @@ export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
                 <ConfirmButton
                   label="Remove"
                   icon={Trash2}
-                  question={`Remove the alias ${verbatim(describeAlias(alias))} from ${verbatim(entityDisplayName(entity))}? Logins with this alias will lose the entity's permissions.`}
+                  question={`Remove the alias ${verbatim(describeAlias(alias))} from ${verbatim(entityDisplayName(entity))}? Its account can still log in, and then gets a new entity without this one's permissions.`}
+                  details={<RevocationEffects event="alias_removed" entityId={entity.id} authType={alias.mount_type} />}
                   action={() => remove(`${ALIAS_PATH}/id/${alias.id}`).then(onChanged)}
                 />
               ) : null}

@@ -18,6 +18,7 @@ import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { AdministratorBadge, useAdministratorCheck } from "./administrators";
 import { AliasesCard } from "./aliases";
+import { ApplicationSessionsNotice } from "./application-sessions";
 import { EntityPoliciesCard } from "./entity-policies";
 import { GrantsCard } from "./grants";
 import { LoginsCard } from "./logins";
@@ -25,6 +26,7 @@ import { EntityMfaBadge } from "./mfa";
 import { type Entity, entityDisplayName, type Group, isAppRoleEntity } from "./model";
 import { OffboardButton } from "./offboard";
 import { ProfileCard } from "./profile";
+import { RevocationEffects } from "./revocation-effects";
 import { SessionsCard } from "./sessions";
 import { entityOperationPath } from "./users-api";
 
@@ -111,7 +113,12 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
             ) : (
               <div class="buttons">
                 {may(path, "update") ? (
-                  <DisableButton path={encodePath(path)} entity={entity} onChanged={query.reload} />
+                  <DisableButton
+                    path={encodePath(path)}
+                    entity={entity}
+                    machineName={machine?.name}
+                    onChanged={query.reload}
+                  />
                 ) : null}
                 {!may(path, "delete") ? null : machine ? (
                   <RemoveMachineButton machine={machine} />
@@ -148,19 +155,28 @@ function Memberships({ groups }: { groups: (readonly [string, string])[] }): JSX
 function DisableButton({
   path,
   entity,
+  machineName,
   onChanged,
 }: {
   path: string;
   entity: Entity;
+  machineName?: string;
   onChanged: () => void;
 }): JSX.Element {
   const setDisabled = (disabled: boolean): Promise<void> => post(path, { disabled }).then(onChanged);
+  const name = verbatim(machineName ?? entityDisplayName(entity));
   return entity.disabled ? (
     <Button label="Enable" onClick={() => void setDisabled(false).catch(showErrorToast)} />
   ) : (
     <ConfirmButton
       label="Disable"
-      question={`Disable ${verbatim(entityDisplayName(entity))}? They lose access to Caveau immediately, and cannot log in until you enable them again. They may stay logged in to applications that keep their own sessions, such as Gitea.`}
+      question={`Disable ${name}? Logins are denied until you select Enable.`}
+      details={
+        <>
+          <RevocationEffects event="disabled" entityId={entity.id} />
+          {isAppRoleEntity(entity) ? null : <ApplicationSessionsNotice name={entityDisplayName(entity)} />}
+        </>
+      }
       action={() => setDisabled(true)}
     />
   );

@@ -1,9 +1,8 @@
-import { UserRound, Users, X } from "lucide-preact";
+import { UserRound, Users } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { apiRequest, listWithInfo, nullOnStatus } from "../api";
 import { fetchCapabilities } from "../capabilities";
-import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
 import { ListItem } from "../components/list-item";
@@ -12,7 +11,7 @@ import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { WarningList } from "../components/warning-list";
 import { Select } from "../components/select";
-import { showErrorToast, showToast } from "../components/toast";
+import { showToast } from "../components/toast";
 import { routeHref } from "../router";
 import type { KvMount } from "../secrets/kv";
 import { verbatim } from "../translation";
@@ -29,6 +28,7 @@ import {
   setGrant,
 } from "./grants-api";
 import { type Entity, entityChoiceName, type Group } from "./model";
+import { RemoveGrantButton } from "./remove-grant";
 
 const REQUIRED_PATHS = ["identity/entity/id/x", "identity/group/id/x", "sys/policies/acl/grant-x"];
 const WHO_CAN_PATH = "sys/internal/acl/who-can";
@@ -90,8 +90,6 @@ interface GrantListProps {
 
 /** Lists grants with their holders, and buttons that remove them. */
 function GrantList({ grants, nameOf, onChanged }: GrantListProps): JSX.Element {
-  const remove = (grant: GrantWithHolder): void =>
-    void setGrant(holderOf(grant), grant.path, null).then(onChanged, showErrorToast);
   return (
     <SearchableList items={grants} label="Search grants" textOf={(grant) => `${nameOf(grant)} ${grant.path}`}>
       {(matches) => (
@@ -105,13 +103,7 @@ function GrantList({ grants, nameOf, onChanged }: GrantListProps): JSX.Element {
               subtitle={`Has ${describeLevel(grant.level)} access to ${verbatim(grant.path)}`}
               href={routeHref(grant.kind, grant.id)}
             >
-              <Button
-                label={`Remove the access of ${nameOf(grant)} to ${verbatim(grant.path)}`}
-                icon={X}
-                iconOnly
-                caption="Remove"
-                onClick={() => remove(grant)}
-              />
+              <RemoveGrantButton grant={grant} name={nameOf(grant)} onRemoved={onChanged} />
             </ListItem>
           ))}
         </ul>

@@ -19,13 +19,13 @@ export interface GrantDraft {
 
 export const EMPTY_GRANT: GrantDraft = { mount: "", path: "", level: "" };
 
-/** Return the path, including its mount, and the level of a grant. Null if no level is selected. */
+/** Return the path, including its mount, and the level of a grant. Null until both are filled in. */
 export async function toGrant(
   { mount, path, level }: GrantDraft,
   kvs: KvMount[],
 ): Promise<{ path: string; level: GrantLevel } | null> {
   const kv = kvs.find(({ path }) => path === mount) ?? kvs[0];
-  return kv && level ? { path: kv.path + (await resolveGrantPath(kv, path)), level } : null;
+  return kv && level && path.trim() ? { path: kv.path + (await resolveGrantPath(kv, path)), level } : null;
 }
 
 interface Props {
@@ -86,7 +86,8 @@ function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
   }, [kv, parent]);
   const paths = query.value;
   const hint = (): string => {
-    if (!input) return "For example, family or family/wifi. Leave empty to grant access to the whole mount.";
+    if (value.trim() && !input) return "The grant applies to everything in this mount.";
+    if (!input) return "For example, family or family/wifi. Enter / for the whole mount.";
     if (query.error) return errorText(query.error);
     if (paths === null) return "You cannot see whether this exists. The grant applies to a folder with this name.";
     if (!paths) return "";
@@ -99,7 +100,8 @@ function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
     <>
       <Field
         label="Folder or secret"
-        placeholder="everything"
+        required
+        pattern=".*\S.*"
         value={value}
         onValueChange={onValueChange}
         list={datalistId}

@@ -1,6 +1,7 @@
 // Grants: who may use which secret or folder. The server stores and enforces them, see sys/grants.
 
 import { ALL_WARNINGS, apiRequest, type Data, get, listKeys, nullIfDenied, patch, post } from "../api";
+import { requireUnchanged } from "../components/unchanged";
 import type { KvMount } from "../secrets/kv";
 
 export const GRANT_LEVELS = [
@@ -61,9 +62,18 @@ export const fetchGrantsForPath = async (path: string): Promise<GrantWithHolder[
 const preview = async (method: string, path: string, body: Data): Promise<string[]> =>
   (await apiRequest(method, path, { ...body, dry_run: true }, { hiddenWarnings: ALL_WARNINGS })).warnings;
 
-/** Set the level for a path, or remove its grant with null. */
-export const setGrant = (holder: string, path: string, level: GrantLevel | null): Promise<unknown> =>
+export const setGrant = (holder: string, path: string, level: GrantLevel): Promise<unknown> =>
   patch(grantsPath(holder), { grants: { [path]: level } });
+
+/** Remove a grant, unless it no longer has the level that the page shows. */
+export async function removeGrant(holder: string, path: string, shown: GrantLevel): Promise<void> {
+  const grants = await nullIfDenied(fetchHolderGrants(holder));
+  if (grants) await requireUnchanged(shown, Promise.resolve(grants[path]));
+  await patch(grantsPath(holder), { grants: { [path]: null } });
+}
+
+export const previewGrantRemoval = (holder: string, path: string): Promise<string[]> =>
+  preview("PATCH", grantsPath(holder), { grants: { [path]: null } });
 
 /** Return the warnings about what `setGrant` would do. */
 export async function previewGrant(holder: string, path: string, level: GrantLevel): Promise<string[]> {

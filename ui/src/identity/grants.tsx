@@ -14,7 +14,15 @@ import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
 import { verbatim } from "../translation";
 import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
 import { GrantWarnings } from "./grant-warnings";
-import { describeLevel, fetchHolderGrants, type GrantLevel, isSecretPath, previewGrant, setGrant } from "./grants-api";
+import {
+  describeLevel,
+  fetchHolderGrants,
+  type GrantLevel,
+  isSecretPath,
+  previewGrant,
+  removeGrant,
+  setGrant,
+} from "./grants-api";
 
 interface Props {
   /** The API path of the entity or group. */
@@ -63,7 +71,7 @@ export function GrantsCard({ path, onChanged }: Props): JSX.Element | null {
                   kvs={kvs}
                   path={grantPath}
                   level={level}
-                  onRemove={() => setGrant(path, grantPath, null).then(handleDone)}
+                  onRemove={() => removeGrant(path, grantPath, level).then(handleDone)}
                 />
               ))}
             </ul>

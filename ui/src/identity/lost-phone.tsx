@@ -15,8 +15,8 @@ import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { type Entity, entityDisplayName } from "./model";
 import { NewCredentialsDisplay } from "./new-credentials";
+import { RevocationEffects } from "./revocation-effects";
 import { type TotpKey, TotpKeyDisplay } from "./totp-key";
-import { UntrackedNotice } from "./untracked-notice";
 import { entityOperationPath, type User } from "./users-api";
 
 interface Props {
@@ -74,7 +74,7 @@ function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & {
   if (invited) {
     return (
       <>
-        <p>{name} has been logged out. With this invitation, they can create a passkey on their new phone.</p>
+        <p>{name} has been logged out. They need an invitation to create a passkey on their new phone.</p>
         <NewCredentialsDisplay user={invited} password="" onClose={onClose} />
       </>
     );
@@ -97,7 +97,7 @@ function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & {
           : "If their password is saved on the phone, select Reset password afterwards."}
       </p>
       <ApplicationSessionsNotice name={name} />
-      <UntrackedNotice />
+      <RevocationEffects event="lost_phone" entityId={entity.id} />
     </Form>
   );
 }

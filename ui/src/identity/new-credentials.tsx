@@ -46,8 +46,20 @@ export function NewCredentialsDisplay({
   const { username: name, invitation } = user;
   const link = invitation && { token: invitation.token, expiresAt: Date.parse(invitation.expire_time) / 1000 };
   const origin = usePublicOrigin();
-  useUnsavedChangesWarning(true, `Close this dialog? The ${link ? "link" : "password"} will not be shown again.`);
+  const isLinkUnusable = Boolean(link && user.still_needed?.some(({ action }) => action === "enable"));
+  useUnsavedChangesWarning(
+    !isLinkUnusable,
+    `Close this dialog? The ${link ? "link" : "password"} will not be shown again.`,
+  );
   const doneButton = <Button label="Done" onClick={onClose} />;
+  if (isLinkUnusable) {
+    return (
+      <>
+        <p>There is no link, because {verbatim(name)} is disabled. Select Enable, and then Reset password again.</p>
+        {doneButton}
+      </>
+    );
+  }
   if (link) {
     return (
       <>

@@ -1,4 +1,4 @@
-import { Plus } from "lucide-preact";
+import { Plus, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { Button } from "../components/button";
@@ -16,8 +16,6 @@ import { listInternalGroups, type Profile, ProfileFields } from "./profile";
 import { InitialPasswordField } from "./reset-password";
 import { USERNAME_FIELD } from "./userpass";
 import { createUser } from "./users-api";
-
-const ADDITIONAL_GRANT: GrantDraft = { ...EMPTY_GRANT, level: "reader" };
 
 /** Creates a userpass user with a profile and grants, and then shows the invitation link or password. */
 export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdded: () => void }): JSX.Element {
@@ -63,22 +61,27 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
               <fieldset>
                 <legend>Access to secrets</legend>
                 {drafts.map((draft, index) => (
-                  <GrantFields
-                    key={index}
-                    kvs={kvs}
-                    value={draft}
-                    onChange={(edited) =>
-                      setDrafts(drafts.map((previous, position) => (position === index ? edited : previous)))
-                    }
-                    optional
-                  />
+                  <div key={index}>
+                    <GrantFields
+                      kvs={kvs}
+                      value={draft}
+                      onChange={(edited) =>
+                        setDrafts(drafts.map((previous, position) => (position === index ? edited : previous)))
+                      }
+                      optional
+                    />
+                    {drafts.length > 1 ? (
+                      <Button
+                        label="Remove this grant"
+                        icon={Trash2}
+                        kind="bare"
+                        onClick={() => setDrafts(drafts.filter((_, position) => position !== index))}
+                      />
+                    ) : null}
+                  </div>
                 ))}
                 {drafts.at(-1)?.level ? (
-                  <Button
-                    label="Add another grant"
-                    icon={Plus}
-                    onClick={() => setDrafts([...drafts, ADDITIONAL_GRANT])}
-                  />
+                  <Button label="Add another grant" icon={Plus} onClick={() => setDrafts([...drafts, EMPTY_GRANT])} />
                 ) : null}
               </fieldset>
             ) : null}

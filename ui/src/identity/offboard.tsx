@@ -10,9 +10,9 @@ import { showToast } from "../components/toast";
 import { leaveDeletedObject, useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
-import { describeAlias, type Entity, entityDisplayName } from "./model";
-import { UntrackedNotice } from "./untracked-notice";
-import { entityOperationPath, isUserpassAlias } from "./users-api";
+import { type Entity, entityDisplayName } from "./model";
+import { RevocationEffects } from "./revocation-effects";
+import { entityOperationPath } from "./users-api";
 
 export interface OffboardReport {
   disabled_webhooks: string[];
@@ -51,7 +51,6 @@ export function reportSections(
 /** Renders a button that deletes an entity and revokes its access. */
 export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
   const name = verbatim(entityDisplayName(entity));
-  const external = (entity.aliases ?? []).filter((alias) => !isUserpassAlias(alias));
   return (
     <RemovalButton
       label="Delete"
@@ -60,15 +59,8 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
       nextRoute="people"
       path={entityOperationPath(entity.id, "offboard")}
     >
-      <p>
-        Delete {name}? This revokes their sessions and dynamic credentials, and disables their webhooks. You will then
-        see a list of the secrets that they could read.
-      </p>
-      <p>
-        {external.length
-          ? `${verbatim(external.map(describeAlias).join(" and "))} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
-          : `${name} will no longer be able to log in.`}
-      </p>
+      <p>Delete {name}? You will then see a list of the secrets that they could read.</p>
+      <RevocationEffects event="offboarded" entityId={entity.id} offboardedName={name} />
       <ApplicationSessionsNotice name={name} />
     </RemovalButton>
   );
@@ -83,6 +75,8 @@ interface RemovalProps {
   /** The request that removes it. */
   path: string;
   body?: Data;
+  /** Throws if the path no longer names what the page shows. */
+  check?: () => Promise<void>;
   /** The question that the user confirms. */
   children: ComponentChildren;
 }
@@ -95,6 +89,7 @@ export function RemovalButton({
   nextRoute,
   path,
   body = {},
+  check,
   children,
 }: RemovalProps): JSX.Element {
   const [confirming, setConfirming] = useState(false);
@@ -104,6 +99,7 @@ export function RemovalButton({
     leaveDeletedObject(nextRoute);
   };
   const offboard = async (): Promise<void> => {
+    await check?.();
     const { data, warnings } = await save<OffboardReport>(path, body, ALL_WARNINGS); // The report has them.
     const sections = reportSections(data, warnings, pronoun);
     setConfirming(false);
@@ -117,7 +113,6 @@ export function RemovalButton({
       {confirming ? (
         <Dialog title={label} onClose={() => setConfirming(false)}>
           {children}
-          <UntrackedNotice />
           <Form submitLabel={label} danger action={offboard} onCancel={() => setConfirming(false)} />
         </Dialog>
       ) : null}

@@ -33,7 +33,7 @@ const CREATE_USER_REQUIRED_PATHS = [
 ];
 
 function describeLogins(entity: Entity): string {
-  if (!entity.aliases?.length) return "Cannot log in";
+  if (!entity.aliases?.length) return "No linked login"; // The account of a removed alias may still work.
   // The name of a machine's alias is usually a random ID.
   return isMachine(entity)
     ? `Logs in at ${entity.aliases.map((alias) => alias.mount_path).join(", ")}`

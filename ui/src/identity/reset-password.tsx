@@ -9,7 +9,7 @@ import { useQuery } from "../components/use-query";
 import { ExistingPasskeys, PasskeyRemoval } from "../passkeys/existing-passkeys";
 import type { Alias, Entity } from "./model";
 import { type NewCredentials, NewCredentialsDisplay } from "./new-credentials";
-import { UntrackedNotice } from "./untracked-notice";
+import { RevocationEffects } from "./revocation-effects";
 import { resetPassword } from "./users-api";
 
 /** Renders the field in which an administrator enters another user's initial password. */
@@ -72,9 +72,9 @@ function ResetPasswordForm({
   }
   return (
     <Form action={reset} submitLabel="Reset and log out" onCancel={onClose}>
-      <p>The old password stops working immediately, and the user is logged out on all devices.</p>
+      <p>The old password stops working immediately.</p>
       {status?.passkeys && !status.enabled ? <p>The user's passkeys are removed too.</p> : null}
-      <UntrackedNotice />
+      <RevocationEffects event="password_reset" entityId={entity.id} />
       <InitialPasswordField value={password} onValueChange={setPassword} />
       {passkeys ? <PasskeyRemoval passkeys={passkeys} checked={removePasskeys} onChange={setRemovePasskeys} /> : null}
     </Form>

@@ -12,8 +12,10 @@ import { PolicyField } from "../components/policy-field";
 import { QueryResult } from "../components/query-result";
 import { SearchableList } from "../components/searchable-list";
 import { useDraft } from "../components/use-draft";
+import { requireUnchanged } from "../components/unchanged";
 import { useQuery } from "../components/use-query";
 import { verbatim } from "../translation";
+import { RevocationEffects } from "./revocation-effects";
 import { USERNAME_FIELD } from "./userpass";
 
 const userApiPath = (mount: string, name: string): string =>
@@ -77,6 +79,11 @@ interface RowProps {
 function UserRow({ mount, name, mayWrite, mayDelete, onDeleted }: RowProps): JSX.Element {
   const path = userApiPath(mount, name);
   const { value: policies, reload } = useQuery(() => fetchPolicies(path), [path]);
+  const deleteUser = async (): Promise<void> => {
+    if (policies) await requireUnchanged<string[] | null>(policies, fetchPolicies(path));
+    await remove(path);
+    onDeleted();
+  };
   const subtitle = policies === undefined ? "…" : describePolicies(policies);
   return (
     <ListItem name={name} subtitle={subtitle}>
@@ -89,8 +96,9 @@ function UserRow({ mount, name, mayWrite, mayDelete, onDeleted }: RowProps): JSX
         <ConfirmButton
           label="Delete"
           icon={Trash2}
-          question={`Delete the user ${verbatim(name)}? This also logs them out.`}
-          action={() => remove(path).then(onDeleted)}
+          question={`Delete the user ${verbatim(name)}?`}
+          details={<RevocationEffects event="account_deleted" authType="userpass" />}
+          action={deleteUser}
         />
       ) : null}
     </ListItem>

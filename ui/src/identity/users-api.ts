@@ -27,6 +27,8 @@ export interface User {
   invitation: { token: string; expire_time: string } | null;
   /** The passkeys that remain after a reset, if there are any. */
   existing_passkeys?: PasskeySummary[];
+  /** The steps without which the user cannot log in after a reset, if there are any. */
+  still_needed?: { action: string }[];
 }
 
 export const CREATE_USER_PATH = "identity/user";

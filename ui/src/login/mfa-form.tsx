@@ -163,6 +163,11 @@ function FactorsForm({ pendingMfa, passkeyPayload, onCancel, finish }: FactorsPr
                 autofocus={index === 0}
                 autocomplete="one-time-code"
                 inputMode={recovering ? "text" : "numeric"}
+                hint={
+                  factor.recovery_codes_only
+                    ? "You have no authenticator app. If you can use neither your passkey nor a recovery code, ask an administrator."
+                    : undefined
+                }
                 value={codes[factor.id] ?? ""}
                 onValueChange={(code) => setCodes({ ...codes, [factor.id]: code })}
               />

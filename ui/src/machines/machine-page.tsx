@@ -16,7 +16,7 @@ import { RelativeTime } from "../components/relative-time";
 import { useQuery } from "../components/use-query";
 import { GrantsCard } from "../identity/grants";
 import { Report, reportSections } from "../identity/offboard";
-import { UntrackedNotice } from "../identity/untracked-notice";
+import { RevocationEffects } from "../identity/revocation-effects";
 import { routeHref, useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
 import { CertificatesCard } from "./certificates";
@@ -148,7 +148,7 @@ function NewCodeForm({
     <Form submitLabel="Create code" danger={revoke} action={create} onCancel={onClose}>
       <p>A host that has already joined keeps its access, unless you revoke it.</p>
       <Checkbox label="Revoke its earlier credentials and join codes" checked={revoke} onChange={setRevoke} />
-      {revoke ? <UntrackedNotice /> : null}
+      {revoke ? <RevocationEffects event="machine_revoked" entityId={machine.entity_id} /> : null}
     </Form>
   );
 }

@@ -1,9 +1,12 @@
 import type { JSX } from "preact";
+import { requireUnchanged } from "../components/unchanged";
 import { RemovalButton } from "../identity/offboard";
+import { RevocationEffects } from "../identity/revocation-effects";
 import { verbatim } from "../translation";
-import { type MachineName, machinePath, MACHINES_ROUTE } from "./machines-api";
+import { fetchMachine, type Machine, machinePath, MACHINES_ROUTE } from "./machines-api";
 
-export function RemoveMachineButton({ machine: { mount, name } }: { machine: MachineName }): JSX.Element {
+export function RemoveMachineButton({ machine }: { machine: Machine }): JSX.Element {
+  const { mount, name, entity_id: entityId } = machine;
   return (
     <RemovalButton
       label="Remove"
@@ -12,12 +15,18 @@ export function RemoveMachineButton({ machine: { mount, name } }: { machine: Mac
       nextRoute={MACHINES_ROUTE}
       path={`${machinePath(name)}/remove`}
       body={{ mount }}
+      check={() =>
+        requireUnchanged(
+          entityId,
+          fetchMachine(machine).then((current) => current.entity_id),
+        )
+      }
     >
       <p>
-        Remove {verbatim(name)}? This deletes its AppRole or Kubernetes role, and revokes its tokens, certificates and
-        dynamic credentials. The host keeps the secrets that it has already read, so you will then see a list of those
-        to rotate.
+        Remove {verbatim(name)}? This deletes its AppRole or Kubernetes role. You will then see a list of the secrets to
+        rotate.
       </p>
+      <RevocationEffects event="offboarded" entityId={entityId} />
     </RemovalButton>
   );
 }

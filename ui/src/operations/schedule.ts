@@ -1,6 +1,7 @@
 // API calls for automated snapshot schedules.
 
 import { create, encodePath, get, listKeys, post, remove } from "../api";
+import { requireUnchanged } from "../components/unchanged";
 import { SNAPSHOT_CONFIG_PATH } from "./paths";
 
 const SNAPSHOT_STATUS_PATH = "sys/storage/raft/snapshot-auto/status";
@@ -56,4 +57,9 @@ export async function takeSnapshotNow(name: string): Promise<void> {
   await writeSchedule(name, {});
 }
 
-export const deleteSchedule = (name: string): Promise<void> => remove(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`);
+/** Delete a schedule, unless its settings are no longer those that the page shows. */
+export async function deleteSchedule(shown: Schedule): Promise<void> {
+  const current = readScheduleConfig(shown.name).then((config) => ({ ...shown, ...config }));
+  await requireUnchanged(shown, current);
+  await remove(`${SNAPSHOT_CONFIG_PATH}/${encodePath(shown.name)}`);
+}

@@ -141,7 +141,7 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
     onChanged();
   };
   const handleDelete = async (): Promise<void> => {
-    await deleteSchedule(name);
+    await deleteSchedule(schedule);
     onChanged();
   };
   return (

@@ -8,6 +8,7 @@ import { showToast } from "../components/toast";
 import { useDraft } from "../components/use-draft";
 import { useQuery } from "../components/use-query";
 import { fetchPasskeyStatus, type PasskeyStatus } from "./availability";
+import { LockedOutUsers } from "./locked-out-users";
 import { CONFIG_PATH, mayConfigurePasskeys, PasskeySetup } from "./setup";
 
 interface Settings extends PasskeyStatus {
@@ -44,9 +45,7 @@ export function PasskeySettingsCard(): JSX.Element | null {
                 danger
                 onCancel={close}
               >
-                <p>
-                  Users who have only a passkey cannot log in until you turn passkeys on again or reset their login.
-                </p>
+                <LockedOutUsers />
               </Form>
             )}
           </DialogButton>

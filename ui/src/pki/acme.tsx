@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Data, encodePath, get, listKeys, nullIfDenied, post } from "../api";
+import { apiRequest, type Data, encodePath, get, listKeys, nullIfDenied, post } from "../api";
 import { BASE_URL } from "../base-url";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
@@ -13,6 +13,7 @@ import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { SaveForm } from "../components/save-form";
 import { Snippet } from "../components/snippet";
+import { WarningList } from "../components/warning-list";
 import { CA_FILE, useServerAccess } from "../guides/server-access";
 import { session } from "../session";
 import { useAllowedAddresses } from "./acme-addresses";
@@ -21,6 +22,7 @@ import { DEVICE_ROLE } from "./ca-api";
 interface AcmeConfig {
   enabled: boolean;
   allowed_addresses: string[];
+  allowed_roles: string[];
   default_directory_policy: string;
 }
 
@@ -31,8 +33,8 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
   const [configPath, clusterPath] = [`${mount}config/acme`, `${mount}config/cluster`];
   const query = useQuery(
     async () => {
-      const [settings, clusterConfig, roles, may] = await Promise.all([
-        nullIfDenied(get<AcmeConfig>(encodePath(configPath))),
+      const [config, clusterConfig, roles, may] = await Promise.all([
+        nullIfDenied(apiRequest<AcmeConfig>("GET", encodePath(configPath))),
         nullIfDenied(get<{ path?: string; default_path?: string }>(encodePath(clusterPath))),
         nullIfDenied(listKeys(`${encodePath(mount)}roles`)),
         fetchCapabilities(configPath, clusterPath),
@@ -40,7 +42,8 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
       // Null if it is unknown, so that enabling ACME never replaces a path that the user may not read.
       const path = clusterConfig && (clusterConfig.path || clusterConfig.default_path || "").replace(/\/+$/, "");
       return {
-        settings,
+        settings: config?.data,
+        faults: config?.warnings ?? [],
         path,
         roles,
         mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
@@ -68,7 +71,7 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
   };
   return (
     <QueryResult query={query}>
-      {({ settings, path, roles, mayChange }) =>
+      {({ settings, faults, path, roles, mayChange }) =>
         !settings ? null : (
           <Card
             title="Automatic certificates (ACME)"
@@ -88,9 +91,13 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
             </p>
             {settings.enabled ? (
               <>
+                <WarningList warnings={faults} />
+                {faults.length && mayChange ? (
+                  <p>Create the role again, or disable ACME and enable it with another role.</p>
+                ) : null}
                 <DescriptionList
                   items={[
-                    ["ACME", <Badge kind="good">on</Badge>],
+                    ["ACME", faults.length ? <Badge kind="bad">role missing</Badge> : <Badge kind="good">on</Badge>],
                     ["ACME directory URL", path ? <code>{`${path}/acme/directory`}</code> : null],
                     [
                       "Role",
@@ -123,6 +130,16 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
       }
     </QueryResult>
   );
+}
+
+/** Warns before the deletion of a role that the mount's ACME settings name. */
+export function AcmeRoleWarning({ mount, role }: { mount: string; role: string }): JSX.Element {
+  const config = useQuery(() => nullIfDenied(get<AcmeConfig>(`${encodePath(mount)}config/acme`)), [mount]).value;
+  const isUsed =
+    config?.enabled &&
+    (config.allowed_roles.includes(role) || config.default_directory_policy === ROLE_POLICY_PREFIX + role);
+  const warning = "ACME uses this role. Its clients will no longer be able to obtain or renew certificates.";
+  return <WarningList warnings={isUsed ? [warning] : []} />;
 }
 
 function CaddyFiles({ directory }: { directory: string }): JSX.Element {

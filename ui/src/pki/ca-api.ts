@@ -24,6 +24,7 @@ export interface Issuer {
   name: string;
   /** The subject of its certificate. */
   subject: string;
+  serial: string;
   expiresAt: string | null;
   isDefault: boolean;
 }
@@ -43,6 +44,7 @@ export async function listIssuers(mount: string): Promise<Issuer[]> {
       id,
       name: info?.issuer_name || subject || id,
       subject,
+      serial: info?.serial_number ?? "",
       expiresAt: certificate?.notAfter ?? null,
       isDefault: info?.is_default ?? false,
     };

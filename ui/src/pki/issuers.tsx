@@ -1,6 +1,6 @@
 import { Download, Plus, Stamp } from "lucide-preact";
 import type { JSX } from "preact";
-import { encodePath, get, post } from "../api";
+import { encodePath, get } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
@@ -11,8 +11,9 @@ import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
-import { showErrorToast, showToast } from "../components/toast";
+import { showErrorToast } from "../components/toast";
 import { type Issuer, listIssuers } from "./ca-api";
+import { SetDefaultIssuerButton } from "./default-issuer";
 import { NewCaForm } from "./new-ca-form";
 
 /** Lists a PKI mount's issuers, with actions to create one, set the default and download a certificate. */
@@ -28,11 +29,6 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
   }, [mount]);
   const download = async ({ id, name }: Issuer): Promise<void> => {
     saveTextAsFile((await get<{ certificate: string }>(`${path}issuer/${id}/json`)).certificate, `${name}.pem`);
-  };
-  const setDefaultIssuer = async ({ id, name }: Issuer): Promise<void> => {
-    await post(`${path}config/issuers`, { default: id });
-    showToast(`${name} is now the default issuer.`);
-    query.reload();
   };
   return (
     <QueryResult query={query}>
@@ -65,6 +61,7 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
                   subtitle={
                     <>
                       {issuer.subject === issuer.name ? "" : issuer.subject}{" "}
+                      {issuer.serial ? `Serial number: ${issuer.serial.slice(0, 11)}… ` : null}
                       {issuer.expiresAt ? (
                         <>
                           Expiry: <RelativeTime time={issuer.expiresAt} warn />
@@ -76,9 +73,11 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
                   {issuer.isDefault ? (
                     <Badge kind="good">default</Badge>
                   ) : maySetDefault ? (
-                    <Button
-                      label="Set as default"
-                      onClick={() => void setDefaultIssuer(issuer).catch(showErrorToast)}
+                    <SetDefaultIssuerButton
+                      mount={mount}
+                      issuer={issuer}
+                      current={issuers.find(({ isDefault }) => isDefault)}
+                      onChanged={query.reload}
                     />
                   ) : null}
                   <Button

@@ -12,6 +12,7 @@ import { requireUnchanged } from "../components/unchanged";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { formatDuration } from "../format";
+import { AcmeRoleWarning } from "./acme";
 import { listRoles, type PkiRole, readRole } from "./ca-api";
 import { RoleForm } from "./role-form";
 
@@ -77,6 +78,7 @@ export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () =
                           label="Delete"
                           icon={Trash2}
                           question={`Delete the role ${role.name}? Its certificates stay valid.`}
+                          details={<AcmeRoleWarning mount={mount} role={role.name} />}
                           action={() => deleteRole(role)}
                         />
                       ) : null}

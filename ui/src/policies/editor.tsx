@@ -10,13 +10,12 @@ import { Form } from "../components/form";
 import { RelativeTime } from "../components/relative-time";
 import { requireUnchanged } from "../components/unchanged";
 import { leaveDeletedObject, useUnsavedChangesWarning } from "../router";
-import type { KvMount } from "../secrets/kv";
 import { verbatim } from "../translation";
 import { PolicyHolders } from "./holders";
-import { findIneffectiveDenials, type IneffectiveDenial } from "./ineffective-denials";
 import { NewRuleForm } from "./new-rule";
 import { PolicySummary } from "./policy-summary";
 import { takeRuleHighlight } from "./rule-highlight";
+import { type DescribedRule, describeRules } from "./rules-api";
 
 const EXAMPLE_POLICY = 'path "secret/data/my-app/*" {\n  capabilities = ["read"]\n}\n';
 
@@ -32,18 +31,17 @@ interface Props {
   /** Null for a new policy. */
   stored: StoredPolicy | null;
   mayDelete: boolean;
-  kvs: KvMount[];
 }
 
 /** Edits a policy's text and explains its rules. Saving fails if someone else changed the policy in the meantime. */
-export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Element {
+export function PolicyEditor({ name, stored, mayDelete }: Props): JSX.Element {
   const path = encodePath(`sys/policies/acl/${name}`);
   const text = stored?.policy ?? "";
   const [version, setVersion] = useState(stored?.version ?? -1); // -1 requires that the policy does not exist
   const [draft, setDraft] = useState(text || EXAMPLE_POLICY);
   const [savedText, setSavedText] = useState(text);
   const [selection] = useState(() => takeRuleHighlight(text));
-  const [denials, setDenials] = useState<IneffectiveDenial[]>([]);
+  const [denials, setDenials] = useState<DescribedRule[]>([]);
   useUnsavedChangesWarning(draft !== (savedText || EXAMPLE_POLICY));
   /** Throw if someone else has changed the policy. Returns its version if an earlier attempt has stored the draft. */
   const findSavedVersion = async (): Promise<number | null> => {
@@ -71,7 +69,8 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
     setSavedText(draft);
   };
   const submit = async (): Promise<void> => {
-    const ineffective = findIneffectiveDenials(draft, kvs);
+    const rules = (await describeRules(name, draft)) ?? []; // Saving an invalid policy reports its error.
+    const ineffective = rules.filter(({ capabilities, problem }) => problem && capabilities.includes("deny"));
     if (ineffective.length) setDenials(ineffective);
     else await save();
   };
@@ -106,10 +105,8 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
         <Dialog title="Save a rule that denies nothing?" onClose={closeQuestion}>
           <p>These deny rules do not match the paths that they seem to name, so access to those stays open.</p>
           <ul>
-            {denials.map(({ path, reason }, index) => (
-              <li key={index}>
-                <code>{path}</code>: {verbatim(reason)}
-              </li>
+            {denials.map(({ problem }, index) => (
+              <li key={index}>{verbatim(problem)}</li>
             ))}
           </ul>
           <Form
@@ -121,10 +118,10 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
           />
         </Dialog>
       ) : null}
-      <PolicySummary text={draft} kvs={kvs}>
+      <PolicySummary name={name} text={draft}>
         {isJson ? null : (
           <DialogButton label="Add a rule" icon={Plus}>
-            {(close) => <NewRuleForm kvs={kvs} onAdd={appendRule} onClose={close} />}
+            {(close) => <NewRuleForm policyName={name} onAdd={appendRule} onClose={close} />}
           </DialogButton>
         )}
       </PolicySummary>

@@ -5,23 +5,37 @@ import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { useQuery } from "../components/use-query";
-import type { KvMount } from "../secrets/kv";
-import { CAPABILITIES, describeRule } from "./describe-rule";
+import { verbatim } from "../translation";
 import { listApiPaths, listMountPaths } from "./path-suggestions";
+import { useDescribedRules } from "./rules-api";
+
+/** All capabilities, with what they allow. */
+const CAPABILITIES = [
+  ["read", "read"],
+  ["list", "list folders"],
+  ["create", "create new data"],
+  ["update", "change existing data, and run most other operations"],
+  ["patch", "partially update data"],
+  ["delete", "delete"],
+  ["scan", "list folders recursively"],
+  ["subscribe", "receive events (also requires list)"],
+  ["sudo", "use root-protected paths (in addition to other capabilities)"],
+  ["deny", "block all access, even if other policies allow it"],
+] as const;
 
 /** Return a rule as policy text. The form rejects quotation marks and backslashes in `path`. */
 const formatRule = (path: string, capabilities: string[]): string =>
   `path "${path}" {\n  capabilities = [${capabilities.map((capability) => `"${capability}"`).join(", ")}]\n}\n`;
 
 interface Props {
-  kvs: KvMount[];
+  policyName: string;
   /** Called with the rule as HCL. */
   onAdd: (text: string) => void;
   onClose: () => void;
 }
 
 /** Renders a form that builds a rule from a path and a selection of capabilities. */
-export function NewRuleForm({ kvs, onAdd, onClose }: Props): JSX.Element {
+export function NewRuleForm({ policyName, onAdd, onClose }: Props): JSX.Element {
   const [path, setPath] = useState("");
   const [selected, setSelected] = useState<string[]>(["read"]);
   const datalistId = useId();
@@ -32,6 +46,8 @@ export function NewRuleForm({ kvs, onAdd, onClose }: Props): JSX.Element {
     useQuery(async () => (mount ? await nullOnStatus(listApiPaths(mount), 403, 404) : null), [mount]).value ?? [];
   const capabilities = CAPABILITIES.map(([name]) => name).filter((name) => selected.includes(name));
   const isUnfinished = !paths.includes(path) && [...mounts, ...paths].some((candidate) => candidate.startsWith(path));
+  const rule = path && !isUnfinished ? formatRule(path, capabilities) : "";
+  const description = useDescribedRules(policyName, rule).value?.[0]?.description;
   const submit = async (): Promise<void> => {
     onAdd(formatRule(path, capabilities));
     onClose();
@@ -66,7 +82,7 @@ export function NewRuleForm({ kvs, onAdd, onClose }: Props): JSX.Element {
           />
         ))}
       </fieldset>
-      <p role="status">{path && !isUnfinished ? describeRule({ path, capabilities, conditions: [] }, kvs) : null}</p>
+      <p role="status">{rule && description ? verbatim(description) : null}</p>
     </Form>
   );
 }

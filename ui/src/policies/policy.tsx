@@ -7,7 +7,6 @@ import { Field } from "../components/field";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
 import { verbatim } from "../translation";
 import { PolicyEditor, type StoredPolicy } from "./editor";
 import { PolicyHolders } from "./holders";
@@ -23,7 +22,6 @@ export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
     return {
       stored: exists ? await get<StoredPolicy>(encodePath(path)) : null,
       may: await fetchCapabilities(path),
-      kvs: (await listKvMounts()).map(toKvMount),
     };
   }, [name, path]);
   return (
@@ -31,14 +29,14 @@ export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
       <Breadcrumbs links={[["#/policies", "Policies"]]} />
       <PageTitle text={verbatim(name)} />
       <QueryResult query={policy}>
-        {({ stored, may, kvs }) =>
+        {({ stored, may }) =>
           may(path, "update") ? (
-            <PolicyEditor name={name} stored={stored} mayDelete={may(path, "delete") && name !== "default"} kvs={kvs} />
+            <PolicyEditor name={name} stored={stored} mayDelete={may(path, "delete") && name !== "default"} />
           ) : !stored ? (
             <p>This policy does not exist, and you do not have permission to create it.</p>
           ) : (
             <>
-              <ReadOnlyPolicy text={stored.policy} kvs={kvs} />
+              <ReadOnlyPolicy name={name} text={stored.policy} />
               <PolicyHolders policy={name} />
             </>
           )
@@ -48,7 +46,7 @@ export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
   );
 }
 
-function ReadOnlyPolicy({ text, kvs }: { text: string; kvs: KvMount[] }): JSX.Element {
+function ReadOnlyPolicy({ name, text }: { name: string; text: string }): JSX.Element {
   const [selection] = useState(() => takeRuleHighlight(text));
   return (
     <>
@@ -61,7 +59,7 @@ function ReadOnlyPolicy({ text, kvs }: { text: string; kvs: KvMount[] }): JSX.El
         value={text}
         onValueChange={() => undefined}
       />
-      <PolicySummary text={text} kvs={kvs} />
+      <PolicySummary name={name} text={text} />
     </>
   );
 }

@@ -9,8 +9,6 @@ import { isSameValue } from "../components/same-value";
 import { Select } from "../components/select";
 import { Table } from "../components/table";
 import type { AclDecision } from "../denials";
-import { listKvMounts, toKvMount } from "../secrets/kv";
-import { suggestKvV2Path } from "./kv-v2-path";
 
 const OPERATIONS = ["read", "create", "update", "patch", "delete", "list", "scan"].map((name) => [name, name] as const);
 
@@ -18,7 +16,7 @@ interface Result {
   /** The token, operation and path that were tested. */
   input: string[];
   decision: AclDecision;
-  suggestedPath: string | null;
+  suggestedPath?: string;
 }
 
 /** Renders a form that tests whether a token may perform an operation on a path, and shows the deciding rule. */
@@ -32,12 +30,12 @@ export function PolicyTester(): JSX.Element {
     setResult(null);
     const credential = token.trim();
     const subject = /^(hv[sb]|[sb])\./.test(credential) ? { token: credential } : { accessor: credential };
-    const decision = await post<AclDecision>("sys/internal/acl/explain", { ...subject, path, operation });
-    setResult({
-      input: [token, operation, path],
-      decision,
-      suggestedPath: suggestKvV2Path(path, operation, (await listKvMounts()).map(toKvMount)),
+    const decision = await post<AclDecision & { suggested_path?: string }>("sys/internal/acl/explain", {
+      ...subject,
+      path,
+      operation,
     });
+    setResult({ input: [token, operation, path], decision, suggestedPath: decision.suggested_path });
   };
   const testSuggestedPath = async (suggested: string): Promise<void> => {
     setPath(suggested);

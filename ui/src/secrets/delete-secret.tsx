@@ -13,6 +13,7 @@ import {
   deleteLatestVersion,
   hasChanged,
   readSecret,
+  requireSameSecret,
   restoreDeletedSecret,
   shouldDeleteAllVersions,
   type StoredSecret,
@@ -55,14 +56,18 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
       showToast(`${title} deleted.`);
       return onDeleted();
     }
-    const undo = (): Promise<void> =>
-      post(kv.encodedApiPath("undelete", name), { versions: [version] }).then(onChanged);
+    const undo = async (): Promise<void> => {
+      await requireSameSecret(kv, "metadata", name, secret);
+      await post(kv.encodedApiPath("undelete", name), { versions: [version] });
+      onChanged();
+    };
     showToast(isOldVersion ? `Version ${version} deleted.` : `${title} deleted.`, may.undelete ? undo : undefined);
     onChanged();
   };
   const deleteAll = async (): Promise<void> => {
     await deleteAllVersions(kv, name);
     const undo = async (): Promise<void> => {
+      await requireSameSecret(kv, "deleted", name, secret);
       await restoreDeletedSecret(kv, name);
       navigate("secrets", kv.path + name);
       onChanged();

@@ -7,24 +7,46 @@ import { describeRetention } from "../format";
 import { verbatim } from "../translation";
 import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
-import { deleteAllVersions, deleteLatestVersion, restoreDeletedSecret, shouldDeleteAllVersions } from "./secrets-api";
+import {
+  CHANGED_MESSAGE,
+  deleteAllVersions,
+  deleteLatestVersion,
+  hasChanged,
+  requireSameSecret,
+  restoreDeletedSecret,
+  type SeenSecret,
+  shouldDeleteAllVersions,
+} from "./secrets-api";
 
 interface Props {
   kv: KvMount;
   /** The selected secrets, relative to the mount. */
   names: string[];
+  /** The secrets as the list showed them when they were selected. Those without metadata are missing. */
+  seen: ReadonlyMap<string, SeenSecret | undefined>;
   mayDeleteMetadata: boolean;
   mayRestore: boolean;
   onChanged: () => void;
 }
 
 /** Renders the button that deletes the secrets selected in a folder. */
-export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore, onChanged }: Props): JSX.Element {
+export function DeleteSelectedButton({
+  kv,
+  names,
+  seen,
+  mayDeleteMetadata,
+  mayRestore,
+  onChanged,
+}: Props): JSX.Element {
   const allVersions = kv.versioned && shouldDeleteAllVersions(kv, { deleteMetadata: mayDeleteMetadata }, true);
   const count = names.length === 1 ? "1 secret" : `${names.length} secrets`;
   const undo = async (): Promise<void> => {
     try {
-      for (const name of names) await restoreDeletedSecret(kv, name);
+      for (const name of names) {
+        const shown = seen.get(name);
+        if (shown) await requireSameSecret(kv, "deleted", name, shown);
+        await restoreDeletedSecret(kv, name);
+      }
     } finally {
       onChanged();
     }
@@ -33,6 +55,8 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
     let deletedCount = 0;
     try {
       for (const name of names) {
+        const shown = seen.get(name);
+        if (shown && (await hasChanged(kv, name, shown))) throw new Error(CHANGED_MESSAGE);
         await (allVersions ? deleteAllVersions : deleteLatestVersion)(kv, name);
         deletedCount++;
       }

@@ -22,6 +22,7 @@ import { MoveButton } from "./move";
 import { SecretSearch } from "./search";
 import { SecretNameForm } from "./secret-name";
 import { useSecretSummaries } from "./secret-summaries";
+import type { SeenSecret } from "./secrets-api";
 
 interface Props {
   kv: KvMount;
@@ -70,6 +71,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
     };
   }, [kv, folder]).value;
   const [selected, setSelected] = useState<string[] | null>(null);
+  const [seen] = useState(() => new Map<string, SeenSecret | undefined>());
   const title = (folder || kv.path).split("/").at(-2) ?? "";
   return (
     <>
@@ -117,6 +119,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
                 <DeleteSelectedButton
                   kv={kv}
                   names={selected.filter((name) => names.includes(name)).map((name) => folder + name)}
+                  seen={seen}
                   mayDeleteMetadata={may?.deleteMetadata ?? false}
                   mayRestore={may?.restoreAny ?? false}
                   onChanged={() => {
@@ -131,12 +134,13 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
                 names={names}
                 current={current}
                 selected={selected}
-                onSelect={(name, isSelected) =>
+                onSelect={(name, isSelected, shown) => {
+                  seen.set(folder + name, shown);
                   setSelected((previous) => [
                     ...(previous ?? []).filter((other) => other !== name),
                     ...(isSelected ? [name] : []),
-                  ])
-                }
+                  ]);
+                }}
               />
               {listError ? (
                 <Collapsible label="Open a secret by name">
@@ -177,7 +181,7 @@ interface FolderEntriesProps extends Omit<Props, "reloadCount" | "onChanged"> {
   names: string[];
   /** The selected names, or null outside selection mode. */
   selected: string[] | null;
-  onSelect: (name: string, isSelected: boolean) => void;
+  onSelect: (name: string, isSelected: boolean, shown?: SeenSecret) => void;
 }
 
 /** Read capability is checked for this many secrets. The rest are assumed to be readable. */
@@ -225,7 +229,7 @@ function FolderEntries({ kv, folder, names, current, selected, onSelect }: Folde
                 type="checkbox"
                 aria-label={`Select ${verbatim(name)}`}
                 checked={selected.includes(name)}
-                onChange={(event) => onSelect(name, event.currentTarget.checked)}
+                onChange={(event) => onSelect(name, event.currentTarget.checked, summary.seen)}
               />
             ) : !summary.deleted && readable?.has(name) ? (
               <CopySecretButton kv={kv} name={folder + name} />

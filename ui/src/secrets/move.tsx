@@ -67,6 +67,22 @@ async function checkSource(path: string): Promise<void> {
 
 type Operation = "move" | "copy";
 
+/** Return the server's warnings about an operation, and the number of secrets that it would transfer. */
+async function dryRun(operation: Operation, from: string, to: string): Promise<{ count: number; warnings: string[] }> {
+  const body = { from, to, dry_run: true };
+  const response = await apiRequest<{ secrets: number }>("POST", `sys/${operation}`, body, {
+    hiddenWarnings: ALL_WARNINGS,
+  });
+  return { count: response.data.secrets, warnings: response.warnings };
+}
+
+/** Return the warnings about moving back what has arrived at `destination`, which were `movedCount` secrets. */
+async function previewMoveBack(destination: string, source: string, movedCount: number): Promise<string[]> {
+  const { count, warnings } = await dryRun("move", destination, source);
+  const added = `Secrets have been added to ${destination} meanwhile, and would be moved too.`;
+  return count > movedCount ? [added, ...warnings] : warnings;
+}
+
 interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
   suggested: string;
   mayMove: boolean;
@@ -95,10 +111,10 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
   const isPreviewed = (operation: Operation): boolean => shownWarnings.length > 0 && preview?.operation === operation;
   /** Check whether the user has seen every warning that the operation would cause. If not, show them. */
   const isConfirmed = async (operation: Operation): Promise<boolean> => {
-    const dryRun = { from: path, to: to(), dry_run: true };
-    const { warnings } = await apiRequest("POST", `sys/${operation}`, dryRun, { hiddenWarnings: ALL_WARNINGS });
+    const destination = to();
+    const { warnings } = await dryRun(operation, path, destination);
     if (warnings.every((warning) => shownWarnings.includes(warning))) return true;
-    setPreview({ operation, destination: dryRun.to, warnings });
+    setPreview({ operation, destination, warnings });
     return false;
   };
   const openDestination = (destination: string): void => {
@@ -106,11 +122,13 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     navigate("secrets", destination);
     onChanged();
   };
-  const move = async (from: string, to: string): Promise<void> => {
+  /** Returns the number of moved secrets. */
+  const move = async (from: string, to: string): Promise<number> => {
     await checkSource(from);
-    await post("sys/move", { from, to });
+    const { secrets } = await post<{ secrets: number }>("sys/move", { from, to });
     await moveFavourites(from, to);
     openDestination(to);
+    return secrets;
   };
   const copy = async (): Promise<void> => {
     if (!(await isConfirmed("copy"))) return;
@@ -124,8 +142,10 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     if (!(await isConfirmed("move"))) return;
     // Moving a folder back would take along the secrets that the destination already had.
     const canUndo = !isFolder || (await listNames(destination))?.length === 0;
-    await move(path, destination);
-    showToast(`Moved to ${verbatim(destination)}.`, canUndo ? () => move(destination, path) : undefined);
+    const count = await move(path, destination);
+    showToast(`Moved to ${verbatim(destination)}.`, canUndo ? () => move(destination, path) : undefined, () =>
+      previewMoveBack(destination, path, count),
+    );
   };
   const copyLabel = isPreviewed("copy") ? "Copy anyway" : mayMove ? "Copy instead" : "Copy";
   return (

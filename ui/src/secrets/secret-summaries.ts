@@ -6,7 +6,7 @@ import { useFailureNotice } from "../components/use-query";
 import { formatRelativeTime, formatTimeAgo, secondsUntilDate } from "../format";
 import { EXPIRES_KEY } from "./custom-metadata";
 import type { KvMount } from "./kv";
-import { isDeleted, type Version } from "./secrets-api";
+import { isDeleted, type SeenSecret, type Version } from "./secrets-api";
 
 /** The number of secrets whose metadata one request fetches. */
 const PAGE_SIZE = 100;
@@ -16,6 +16,13 @@ interface SecretMetadata {
   versions?: Record<string, Version>;
   updated_time?: string;
   custom_metadata?: Record<string, string> | null;
+}
+
+interface Summary {
+  text: string;
+  deleted: boolean;
+  /** Missing without metadata. */
+  seen?: SeenSecret;
 }
 
 type MetadataByName = Record<string, SecretMetadata>;
@@ -43,7 +50,7 @@ export function useSecretSummaries(
   kv: KvMount,
   folder: string,
   names: readonly string[],
-): [(name: string) => { text: string; deleted: boolean }, (visibleNames: readonly string[]) => void] {
+): [(name: string) => Summary, (visibleNames: readonly string[]) => void] {
   const [metadataByName, setMetadataByName] = useState<MetadataByName>({});
   const indexByName = useMemo(() => new Map(names.map((name, index) => [name, index])), [names]);
   const requested = useRef<{ indexByName: typeof indexByName; pages: Set<number> }>({ indexByName, pages: new Set() });
@@ -71,9 +78,11 @@ export function useSecretSummaries(
       fetchPage(query);
     }
   };
-  const summaryOf = (name: string): { text: string; deleted: boolean } => {
+  const summaryOf = (name: string): Summary => {
     const result = metadataByName[name] ?? {};
-    return { text: summarize(result), deleted: isLatestDeleted(result) };
+    const { versions, current_version: latestVersion = 0 } = result;
+    const seen = versions && { data: null, latestVersion, versions };
+    return { text: summarize(result), deleted: isLatestDeleted(result), seen };
   };
   return [summaryOf, load];
 }

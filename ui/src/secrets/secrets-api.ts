@@ -192,6 +192,21 @@ export async function hasChanged(kv: KvMount, name: string, seen: SeenSecret): P
   }
 }
 
+/**
+ * Throw unless the secret at a path, or the one that was deleted last there, is the one that the user has seen. An undo
+ * names only the path. Without permission to read the metadata, this checks nothing.
+ */
+export async function requireSameSecret(
+  kv: KvMount,
+  section: "metadata" | "deleted",
+  name: string,
+  seen: SeenSecret,
+): Promise<void> {
+  const created = seen.versions[seen.latestVersion]?.created_time;
+  const current = created && (await nullOnStatus(get<Metadata>(kv.encodedApiPath(section, name)), 403));
+  if (current && current.versions[seen.latestVersion]?.created_time !== created) throw new Error(CHANGED_MESSAGE);
+}
+
 /** Write a secret unless it exists, even with a deleted latest version. Returns whether it was written. */
 export async function createSecret(kv: KvMount, name: string, data: Data): Promise<boolean> {
   const path = kv.encodedApiPath("data", name);

@@ -56,7 +56,7 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
       <div role="status">
         <p>
           Copy the token now. It will not be shown again.
-          {token.lease_duration ? ` It expires in ${formatDuration(token.lease_duration)}.` : ""}
+          {token.lease_duration ? ` It expires in ${formatDuration(token.lease_duration)}.` : " It never expires."}
         </p>
         <div class="suggestion">
           <MaskedValue value={token.client_token} label="token" />
@@ -75,10 +75,9 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
           <PolicyField required placeholder="backups" value={policies} onValueChange={setPolicies} />
           <Field
             label="Lifetime"
-            placeholder="32d"
             value={ttl}
             onValueChange={setTtl}
-            hint={`For example, 8h or 90d. The application can renew the token.${isOrphan ? "" : " The token is revoked when you log out."}`}
+            hint={`For example, 8h or 90d. If this is empty, the server's default applies, and a root token never expires. The application can renew the token.${isOrphan ? "" : " The token is revoked when you log out."}`}
           />
         </Form>
       )}
