@@ -13,8 +13,10 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
-def api():
-    with caveau_server() as server:
+def api(tmp_path_factory):
+    config = tmp_path_factory.mktemp("config") / "server.hcl"
+    config.write_text('keep_deleted_for = "720h"')
+    with caveau_server(f"-config={config}") as server:
         api = Api(server)
         api.log_in("first")  # enables userpass
         yield api

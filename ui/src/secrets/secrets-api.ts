@@ -203,8 +203,15 @@ export async function requireSameSecret(
   seen: SeenSecret,
 ): Promise<void> {
   const created = seen.versions[seen.latestVersion]?.created_time;
-  const current = created && (await nullOnStatus(get<Metadata>(kv.encodedApiPath(section, name)), 403));
-  if (current && current.versions[seen.latestVersion]?.created_time !== created) throw new Error(CHANGED_MESSAGE);
+  if (!created) return;
+  try {
+    const { versions } = await get<Metadata>(kv.encodedApiPath(section, name));
+    if (versions[seen.latestVersion]?.created_time === created) return;
+  } catch (error) {
+    if (hasStatus(error, 403)) return;
+    if (!hasStatus(error, 404)) throw error;
+  }
+  throw new Error(CHANGED_MESSAGE);
 }
 
 /** Write a secret unless it exists, even with a deleted latest version. Returns whether it was written. */
