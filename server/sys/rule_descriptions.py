@@ -7,7 +7,7 @@ from typing import Final
 
 from ..access.policy.parse import Rule
 
-_VERBS: Final = {
+_VERBS: Final[Mapping[str, str]] = {
     **{name: name for name in ("read", "list", "scan", "create", "update", "patch", "delete")},
     "subscribe": "receive events about",
 }
