@@ -1,6 +1,6 @@
 // Runs in the page before the UI does. It observes and breaks requests, and finds the forms that a user would see.
 
-const LOOKUP = /capabilities|lookup|explain|control-group\/request|manifests|renew-self/;
+const LOOKUP = /capabilities|lookup|explain|acl\/describe|control-group\/request|manifests|renew-self/;
 // A faked response has only the fields without which its page could not be rendered.
 const FAKE_DATA = { address: "https://a.example", join_code: "faked", expire_time: "2100-01-01T00:00:00Z" };
 const nativeFetch = window.fetch;
