@@ -149,3 +149,15 @@ def test_back_on_a_phone_returns_to_the_row_of_the_secret(put, page):
         page.run("history.back()")
         top = "return document.querySelector('li a[href$=site50]').getBoundingClientRect().top"
         until(lambda: 0 < page.run(top) < 700)
+
+
+def test_a_secret_moves_into_a_folder_that_is_named_without_a_slash(page, client):
+    for name in ("loose", "crew/ann"):
+        client.write_data(f"secret/data/harbour/{name}", data={"data": {"v": "1"}})
+    page.run("location.hash = '#/secrets/secret/harbour/loose'")
+    page.click("Tools")
+    page.click("Move, rename or copy")
+    page.fill("New path", "secret/harbour//crew")
+    page.press("Enter")
+    page.wait_for_text("Moved to secret/harbour/crew/loose.")
+    assert client.list("secret/metadata/harbour")["data"]["keys"] == ["crew/"]

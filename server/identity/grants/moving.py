@@ -157,6 +157,8 @@ class GrantMove:
             if reduces_access(remaining.level(old.path), old.level) and await self._has_restorable(source, old.path):
                 result[old.mount, old.path], remaining.levels[old.path] = old, old.level
         followed = tuple(result[key] for key in sorted(result))
+        if len(possible) < len(moves):
+            self._restriction = self._restriction or "they would not cover the same secrets at the new one"
         if len(possible) < len(moves) or len(followed) > MAX_GRANTS or await self._widens(holder, moves, followed):
             return self._with_restricting(grants, possible)
         self.moved_count += len(moves)

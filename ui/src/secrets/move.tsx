@@ -13,7 +13,7 @@ import { verbatim } from "../translation";
 import { findWritableLocations, folderOf, formatLocation } from "./accessible-paths";
 import { AffectedProjects } from "./affected-projects";
 import { moveFavourites } from "./favourites";
-import { listKvMounts, toKvMount } from "./kv";
+import { listKvMounts, parseSecretPath, toKvMount } from "./kv";
 
 interface Props {
   /** The path of a secret or folder, including its mount. A folder's ends in a slash. */
@@ -104,14 +104,20 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
    * because the server would otherwise take a secret of the same name.
    */
   const to = (): string => {
-    const trimmed = input.trim().replace(/^\/+/, "");
+    const trimmed = parseSecretPath(input);
     return isFolder ? trimmed.replace(/\/*$/, "/") : trimmed.replace(/\/$/, `/${path.split("/").pop()}`);
+  };
+  /** Like `to`, but a secret also keeps its name if the input names an existing folder. The field then shows that. */
+  const resolveDestination = async (): Promise<string> => {
+    if (isFolder || to() === path || input.trim().endsWith("/") || !(await listNames(`${to()}/`))?.length) return to();
+    const inFolder = `${to()}/${path.split("/").pop()}`;
+    setInput(inFolder);
+    return inFolder;
   };
   const shownWarnings = preview?.destination === to() ? preview.warnings : [];
   const isPreviewed = (operation: Operation): boolean => shownWarnings.length > 0 && preview?.operation === operation;
   /** Check whether the user has seen every warning that the operation would cause. If not, show them. */
-  const isConfirmed = async (operation: Operation): Promise<boolean> => {
-    const destination = to();
+  const isConfirmed = async (operation: Operation, destination: string): Promise<boolean> => {
     const { warnings } = await dryRun(operation, path, destination);
     if (warnings.every((warning) => shownWarnings.includes(warning))) return true;
     setPreview({ operation, destination, warnings });
@@ -131,15 +137,16 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     return secrets;
   };
   const copy = async (): Promise<void> => {
-    if (!(await isConfirmed("copy"))) return;
+    const destination = await resolveDestination();
+    if (!(await isConfirmed("copy", destination))) return;
     await checkSource(path);
-    await post("sys/copy", { from: path, to: to() });
-    showToast(`Copied to ${verbatim(to())}.`);
-    openDestination(to());
+    await post("sys/copy", { from: path, to: destination });
+    showToast(`Copied to ${verbatim(destination)}.`);
+    openDestination(destination);
   };
   const moveWithUndo = async (): Promise<void> => {
-    const destination = to();
-    if (!(await isConfirmed("move"))) return;
+    const destination = await resolveDestination();
+    if (!(await isConfirmed("move", destination))) return;
     // Moving a folder back would take along the secrets that the destination already had.
     const canUndo = !isFolder || (await listNames(destination))?.length === 0;
     const count = await move(path, destination);

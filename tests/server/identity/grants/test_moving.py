@@ -8,6 +8,7 @@ from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.policy.kv_grants import MountGrants
 from caveau.tests.server.identity.grants.harness import rules
 
+STAYS = "Grants stay at the old path, because they would not cover the same secrets at the new one."
 LOSES = "The move reduces or removes the access granted to: {}."
 GAINS = "The move increases the access granted to: {}."
 SECRETS = rules(**{"v2/*": "create read update delete list"})
@@ -67,7 +68,7 @@ async def test_grants_follow_into_another_mount_but_not_into_a_copy(server, ann)
 @pytest.mark.parametrize("target", ["v2/taxes", "v2/", "v2/" + "a" * 1024])
 async def test_a_grant_does_not_follow_to_other_secrets_or_an_invalid_path(server, ann, target):
     await server.grant("ann", {"v2/family/": "reader"})
-    assert (await server.move("v2/family", target)).warnings == [LOSES.format("entity ann")]
+    assert (await server.move("v2/family", target)).warnings == [LOSES.format("entity ann"), STAYS]
     assert await server.grants("ann") == {"v2/family/": "reader"}
 
 
@@ -116,14 +117,14 @@ async def test_the_caller_is_told_if_a_restricting_grant_no_longer_applies(serve
     ):
         await server.user(name)
         await server.grant(name, grants)
-    assert (await server.move("v2/taxes/", "v2/family/")).warnings == [GAINS.format("entity bob, entity eve")]
+    assert (await server.move("v2/taxes/", "v2/family/")).warnings == [GAINS.format("entity bob, entity eve"), STAYS]
 
 
 async def test_holders_are_named_up_to_a_limit_and_only_to_those_who_may_see_them(server, ann):
     for number in range(22):
         await server.group(f"g{number}")
         await server.grant(f"g{number}", {"v2/family/": "reader"}, kind="group")
-    (warning,) = (await server.move("v2/family", "v2/taxes", dry_run=True)).warnings
+    warning, _ = (await server.move("v2/family", "v2/taxes", dry_run=True)).warnings
     assert (warning.count("group g"), warning.rpartition(", ")[2]) == (20, "2 other users or groups.")
     for path in ("identity/*", "sys/policies/acl/*"):
         await server.policy("ann", SECRETS + rules(**{path: "read"}))
