@@ -69,6 +69,8 @@ PATTERNS = (
     r"sys/storage/raft/snapshot\-auto/config/?",
     r"sys/storage/raft/snapshot\-auto/kept/(?:\w(?:[\w.-]*\w)?)",
     r"sys/storage/raft/snapshot\-auto/status/(?:\w(?:[\w.-]*\w)?)",
+    r"sys/storage/raft/undo\-snapshots",
+    r"sys/storage/raft/undo\-snapshots/restore",
     r"sys/storage/repair",
     r"sys/storage/restore\-hold",
     r"sys/storage/restore\-report",

@@ -91,7 +91,7 @@ def show(run: Invocation) -> int:
         settings = _read(client, name)
         _check_proxy_flags(run, settings)
         if proxy := run.flags.get_string("proxy"):
-            return _print_snippet(run, client, proxy, is_wildcard="*" in settings["protected_address"])
+            return _print_snippet(run, client, proxy, settings)
         shown = {"name": name, "users": _describe_users(client, settings["assignments"])}
         if settings.get("protected_address"):
             shown |= {key: settings[key] for key in ("protected_address", "public_paths", "require_mfa", "login_ttl")}
@@ -141,6 +141,7 @@ def _settings(run: Invocation) -> dict[str, Any]:
         "public-path": ("public_paths", [path for path in flags.get_strings("public-path") if path]),
         "require-mfa": ("require_mfa", flags.get_bool("require-mfa")),
         "login-ttl": ("login_ttl", -(-flags.get_int("login-ttl") // _NANOSECONDS_PER_SECOND)),
+        "upstream": ("upstream", flags.get_string("upstream")),
     }
     return dict(setting for flag, setting in by_flag.items() if flags.is_set(flag))
 
@@ -155,14 +156,15 @@ def _check_proxy_flags(run: Invocation, settings: dict[str, Any]) -> None:
         raise CommandError("-upstream, -server-address and -ca-file are part of the configuration for -proxy.", 1)
 
 
-def _print_snippet(run: Invocation, client: Client, proxy: str, *, is_wildcard: bool) -> int:
+def _print_snippet(run: Invocation, client: Client, proxy: str, settings: dict[str, Any]) -> int:
     parameters = {flag: run.flags.get_string(flag) for flag in ("upstream", "server-address", "ca-file")}
     query = {flag.replace("-", "_"): value for flag, value in parameters.items() if value}
     snippet = client.request_data("GET", f"{_path(run.args[0])}/proxy", query=query)[proxy]
-    if is_wildcard:
+    if "*" in settings["protected_address"]:
         _note("Save this for the proxy, add what its first comment says to each host, and reload the proxy.")
     else:
-        _note(_PLACES[proxy] + ("" if "upstream" in query else " Without -upstream, it forwards to 127.0.0.1:8080."))
+        has_upstream = "upstream" in query or "upstream" in settings
+        _note(_PLACES[proxy] + ("" if has_upstream else " Without -upstream, it forwards to 127.0.0.1:8080."))
     return run.echo(snippet.rstrip("\n")) if run.is_table else run.print_data({proxy: snippet})
 
 

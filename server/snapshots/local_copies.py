@@ -67,6 +67,11 @@ class LocalCopies:
         """
         return self._side_file(file_name(_UNDO_PREFIX + token_hex(4), self._clock.time(), suffix))
 
+    def undo_files(self) -> list[Path]:
+        """Return the undo snapshots that have been written completely, newest first. This blocks."""
+        files = [file for file in self._side_files(_UNDO_PREFIX) if file.suffix == ".snap" and time_in_name(file.name)]
+        return sorted(files, key=lambda file: time_in_name(file.name), reverse=True)
+
     def displaceable_undo_files(self) -> list[Path]:
         """Return the undo snapshots that may make room for a new one, oldest first. This blocks."""
         cutoff = self._clock.earliest() - _PROTECTED_SECONDS

@@ -139,6 +139,10 @@ class ServerSnapshots:
         location = location_of(self.store)  # scripts expect no subdirectory next to an ``sqlite`` file
         return Scratch(self.store.scratch, removes_root=location is not None and not location.is_raft)
 
+    async def undo_files(self) -> list[Path]:
+        """Return the files with the data that restores have replaced on this node, newest first."""
+        return [] if self._copies is None else await asyncio.to_thread(self._copies.undo_files)
+
     async def save(self) -> tuple[dict[str, Any], AsyncGenerator[bytes]]:
         """Take a snapshot, and return its metadata and a stream of its file.
 

@@ -55,7 +55,7 @@ async def read_snapshot(schedule: Schedule, clock: Clock, name: str) -> AsyncGen
     if not any(snapshot.file == name for snapshot in await list_snapshots(schedule, clock)):
         raise NotFound(f"the schedule {schedule.name} has no snapshot named {name[:128]!r}")
     target = schedule.target()
-    chunks = _read_file(target.path / name) if isinstance(target, LocalDirectory) else target.get(clock, name)
+    chunks = read_file(target.path / name) if isinstance(target, LocalDirectory) else target.get(clock, name)
     async with aclosing(chunks):
         async for chunk in chunks:
             yield chunk
@@ -85,7 +85,7 @@ def _regular_files(directory: LocalDirectory) -> list[str]:
         raise StoreError(f"{directory.path}: {describe_os_error(error)}") from error
 
 
-async def _read_file(path: Path) -> AsyncGenerator[bytes]:
+async def read_file(path: Path) -> AsyncGenerator[bytes]:
     """Yield the content of a regular file in chunks. Raises StoreError."""
     queue = _readers_of(path.parent)
     try:

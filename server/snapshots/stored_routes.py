@@ -1,4 +1,4 @@
-"""``sys/storage/raft/scheduled-snapshots``: list and restore the snapshots that the schedules have taken.
+"""``sys/storage/raft/scheduled-snapshots`` and ``undo-snapshots``: list and restore the server's own snapshot files.
 
 A caller of these routes can roll the server back without holding a snapshot file, which no other permission for
 snapshots allows. The paths therefore require ``sudo``, and do not start with ``snapshot``, so that rules such as
@@ -8,18 +8,20 @@ snapshots allows. The paths therefore require ``sudo``, and do not start with ``
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from ...common.clock import rfc3339
-from ...common.errors import InvalidRequest, PermissionDenied, StoreError
+from ...common.errors import InvalidRequest, NotFound, PermissionDenied, StoreError
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.messages import Advice
 from ...framework.toolkit.kv_backend import noop_handler
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..mounts.route_groups import RouteGroup
-from .stored import list_snapshots, read_snapshot
+from .stored import list_snapshots, read_file, read_snapshot
+from .target import INCOMPLETE_SUFFIX, time_in_name
 
 if TYPE_CHECKING:
     from .schedule import Schedules
@@ -32,6 +34,11 @@ _MAX_LISTED_SNAPSHOTS: Final = 1000  # of each schedule
 class StoredSnapshotParams(Params):
     schedule: Annotated[str, Field("Name of the schedule that took the snapshot.")]
     file: Annotated[str, Field("File name of the snapshot, as listed by scheduled-snapshots.")]
+    allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
+
+
+class UndoSnapshotParams(Params):
+    file: Annotated[str, Field("File name of the snapshot, as listed by undo-snapshots.")]
     allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
 
 
@@ -71,18 +78,50 @@ class StoredSnapshotRoutes(RouteGroup):
         This also requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path.
         It is denied if that path has a control group. The restore continues if the request times out.
         """
-        # The subrequest applies the restrictions on uploads, such as a deny rule or a control group, to this route too.
-        options = {"allow_incomplete": True} if p.allow_incomplete else {}
-        await Subrequests(req).send("update", _RESTORE_PATH, options, noop_handler)
+        await _check_may_upload(req, p.allow_incomplete)
         schedule = self.schedules.all.get(p.schedule)
         if schedule is None:
             raise InvalidRequest(f"there is no snapshot schedule named {p.schedule[:64]!r}")
+        return await self._restore(req, read_snapshot(schedule, self.clock, p.file), p.allow_incomplete)
 
+    @read("storage/raft/undo-snapshots", sudo=True, not_in_vault=True)
+    async def list_undo_snapshots(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Show the active node's snapshots of the data that restores have replaced, newest first."""
+        names = [file.name for file in await self.snapshots.undo_files()]
+        snapshots = [
+            {"file": name, "time": rfc3339(time_in_name(name)), "incomplete": name.endswith(INCOMPLETE_SUFFIX)}
+            for name in names[:_MAX_LISTED_SNAPSHOTS]
+        ]
+        return {"snapshots": snapshots}
+
+    @update("storage/raft/undo-snapshots/restore", sudo=True, writes=False, not_in_vault=True)
+    async def restore_undo_snapshot(self, req: CoreRequest, p: UndoSnapshotParams) -> Response:
+        """Undo a restore. This resets all stored data to the time just before it.
+
+        This also requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path.
+        It is denied if that path has a control group. The restore continues if the request times out.
+        """
+        await _check_may_upload(req, p.allow_incomplete)
+        path = next((file for file in await self.snapshots.undo_files() if file.name == p.file), None)
+        if path is None:
+            raise NotFound(f"the active node has no undo snapshot named {p.file[:128]!r}")
+        return await self._restore(req, read_file(path), p.allow_incomplete)
+
+    async def _restore(self, req: CoreRequest, content: AsyncGenerator[bytes], allow_incomplete: bool) -> Response:
         async def authorize() -> None:
             await req.authorize_again()
-            if not Subrequests(req).may("update", _RESTORE_PATH, options):
+            if not Subrequests(req).may("update", _RESTORE_PATH, _upload_options(allow_incomplete)):
                 raise PermissionDenied
 
-        async with aclosing(read_snapshot(schedule, self.clock, p.file)) as content:
-            undone = await self.snapshots.restore(content, authorize, force=False, allow_incomplete=p.allow_incomplete)
+        async with aclosing(content):
+            undone = await self.snapshots.restore(content, authorize, force=False, allow_incomplete=allow_incomplete)
         return Response(warnings=[*map(Advice, undone)])
+
+
+def _upload_options(allow_incomplete: bool) -> dict[str, bool]:
+    return {"allow_incomplete": True} if allow_incomplete else {}
+
+
+async def _check_may_upload(req: CoreRequest, allow_incomplete: bool) -> None:
+    """Apply the restrictions on uploading a snapshot, such as a deny rule or a control group, to this request too."""
+    await Subrequests(req).send("update", _RESTORE_PATH, _upload_options(allow_incomplete), noop_handler)

@@ -16,6 +16,8 @@ LINK = "return document.querySelector('input[readonly]').value"
 HELD = 'control_group { factor "keepers" { controlled_capabilities = ["update"] identity { group_names = ["k"] } } }'
 RULES = f"""
 path "secret/data/safe" {{ capabilities = ["read", "update"] {HELD} }}
+path "secret/data/locked" {{ capabilities = ["read", "update"] {HELD.replace('"update"', '"read", "update"')} }}
+path "secret/metadata/*" {{ capabilities = ["read", "list"] }}
 path "sys/wrapping/wrap" {{ capabilities = ["update"] {HELD} }}
 path "sys/control-group/authorize" {{ capabilities = ["update"] }}
 path "pki/certs/detailed" {{ capabilities = ["list"] }}
@@ -60,6 +62,24 @@ def test_an_approved_request_that_fails_shows_its_error(chromium, api, approve):
     chromium.click("Complete request")
     chromium.wait_for_text("check-and-set")
     assert "Request completed" not in chromium.run("return document.body.innerText")
+
+
+def test_a_save_removes_the_values_that_were_read_with_approval(chromium, api, approve):
+    api.write("secret/data/locked", {"data": {"username": "before"}})
+    chromium.run("location.hash = '#/secrets/secret/locked'")
+    approve()
+    chromium.click("Try again")
+    chromium.click("Edit")
+    chromium.fill("Value", "after")
+    chromium.click("Save")
+    approve()
+    chromium.click("Save")
+    chromium.wait_for_text("Reading them again requires another approval.")
+    assert "before" not in chromium.text
+    chromium.click("Request approval")
+    approve()
+    chromium.click("Try again")
+    chromium.wait_for_text("after")
 
 
 def test_a_share_gets_its_link_only_after_the_approval(chromium, api, approve):

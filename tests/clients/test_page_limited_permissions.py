@@ -303,7 +303,9 @@ def test_control_group_approval(chromium, accessible, page_server, client):
     chromium.open(approval_link)
     accessible()
     chromium.click("Complete request")
-    chromium.wait_for_text("Request completed.")
+    chromium.wait_for_text("Request completed")
+    accessible()
+    chromium.click("Done")
     assert client.read("flat/data/plan")["data"]["data"] == {"username": "ada"}
 
     accessor = ada.read("flat/data/safe")["wrap_info"]["accessor"]

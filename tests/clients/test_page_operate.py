@@ -13,6 +13,7 @@ import hvac
 import pytest
 from caveau.framework.totp import Totp
 from caveau.tests.clients.conftest import log_in
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, server_at
 from caveau.tests.support.waiting import until
 
@@ -103,7 +104,7 @@ def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     page.wait_for_text("Restore a snapshot")
 
 
-def test_a_restore_names_its_undo_snapshot(chromium, tmp_path):
+def test_a_restore_that_ends_the_session_shows_its_result_and_can_be_undone(chromium, tmp_path):
     config = 'ui = true\nstorage "sqlite" { path = "$HOME/data" }\n'
     config += 'listener "tcp" {\n address = "127.0.0.1:$PORT"\n tls_disable = true\n}'
     with server_at(tmp_path, CAVEAU, config) as server:
@@ -113,14 +114,30 @@ def test_a_restore_names_its_undo_snapshot(chromium, tmp_path):
         client.token = init["root_token"]
         (file := tmp_path / "a.snap").write_bytes(client.sys.take_raft_snapshot().content)
         assert client.sys.restore_raft_snapshot(file.read_bytes()).status_code == 204  # as Vault's clients expect
+        later_token = client.auth.token.create()["auth"]["client_token"]
         client.adapter.close()
-        log_in(chromium, replace(server, token=client.token))
+        log_in(chromium, replace(server, token=later_token))
         chromium.click("Snapshots")
         chromium.click("Restore a snapshot")
         chromium.upload("File", file)
         chromium.click("Replace all data")
         chromium.wait_for_text("You may have to log in")
-        assert sum(undo.name in chromium.text for undo in tmp_path.glob("data/*before-restore-*")) == 1
+        chromium.run("document.dispatchEvent(new Event('visibilitychange'))")
+        until(lambda: chromium.run("return !sessionStorage['caveau-token']"))
+        result = chromium.run("return document.querySelector('dialog[open]').innerText")
+        (undo,) = (each.name for each in tmp_path.glob("data/*before-restore-*") if each.name in result)
+        chromium.click("Continue")
+        log_in(chromium, replace(server, token=client.token))
+        chromium.click("Snapshots")
+        chromium.wait_for_text(undo)
+        chromium.run(
+            "[...document.querySelectorAll('li')].find((row) => row.innerText.includes(arguments[0]))"
+            ".querySelector('button').click()",
+            undo,
+        )
+        chromium.click("Replace all data")
+        chromium.wait_for_text("You may have to log in")
+        assert Api(server).accepts(later_token)
 
 
 def test_a_problem_keeps_its_date_until_it_is_dismissed(chromium, accessible, tmp_path):

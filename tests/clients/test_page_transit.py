@@ -40,7 +40,8 @@ def test_a_key_is_created_rotated_configured_and_deleted(keys, page, client, acc
     key = client.read("keys/keys/orders")["data"]
     assert (key["min_decryption_version"], key["auto_rotate_period"]) == (2, 48 * 3600)
     page.click("Decrypt")
-    until(lambda: page.run(VALUES)[0] == "")
+    page.wait_for_text("too old")
+    assert page.run(VALUES)[0] == "hello"
     with page.as_phone():
         accessible()
         assert page.run("return document.documentElement.scrollWidth <= innerWidth")

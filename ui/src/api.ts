@@ -2,8 +2,10 @@
 
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
+import { approvedReads } from "./approvals/approved-reads";
 import { BASE_URL } from "./base-url";
 import { explainProxyResponse, isServerError, PROXY_LOGIN_MESSAGE } from "./proxy-errors";
+import { holdPage, markPageOutdated } from "./refresh";
 import { session } from "./session";
 import { reportWarnings } from "./warnings";
 
@@ -131,20 +133,33 @@ export const ALL_WARNINGS = /^/;
 /** Tells API clients how to continue a login. The UI asks for the second factor instead. */
 const MFA_WARNING = /subject to MFA validation/;
 
-/** The POST requests that change nothing that the user could check. */
-const READS_AND_LOGINS =
-  /^sys\/(capabilities-self|internal\/acl\/describe|wrapping\/lookup|leases\/lookup|control-group\/request|mfa\/validate)$|^auth\/.*\/(login|lookup)\b/;
+/**
+ * The POST requests that change nothing that the user could check. Every POST that a query sends must be here or have
+ * `dry_run`, or else the query would reload itself forever.
+ */
+const READS_AND_LOGINS = [
+  /^sys\/(capabilities-self|wrapping\/lookup|leases\/lookup|links\/status|control-group\/request|mfa\/validate)$/,
+  /^sys\/internal\/acl\//,
+  /^auth\/token\/lookup/,
+  /^auth\/(?!.*\/(users|roles?|groups|certs)\/).*\/login(\/|$)/,
+];
+
+/** The writes that do not reload the page: the renewal in the background, and those that need no session. */
+const WRITES_WITHOUT_REFRESH = /^(auth\/token\/renew-self|sys\/(init|unseal|seal))$/;
+
+const isWrite = (method: string, path: string, body?: Data | Blob): boolean =>
+  method !== "GET" && !READS_AND_LOGINS.some((pattern) => pattern.test(path)) && !(body as Data | undefined)?.dry_run;
 
 /** Explain why a request got no response. A proxy's redirect to its login page looks like a network error to `fetch`. */
-async function explainNetworkError(method: string, path: string): Promise<string> {
+async function explainNetworkError(mayHaveChanged: boolean): Promise<string> {
   const probe = await fetch(`${BASE_URL}/v1/sys/seal-status`, { redirect: "manual", cache: "no-store" }).catch(
     () => null,
   );
   if (probe?.type === "opaqueredirect") return PROXY_LOGIN_MESSAGE;
   // `fetch` does not tell whether the request or only its response was lost.
-  return method === "GET" || READS_AND_LOGINS.test(path)
-    ? "Cannot connect to the server. Check your connection and try again."
-    : "Cannot connect to the server. Your request may have succeeded anyway, so check that before you repeat it.";
+  return mayHaveChanged
+    ? "Cannot connect to the server. Your request may have succeeded anyway, so check that before you repeat it."
+    : "Cannot connect to the server. Check your connection and try again.";
 }
 
 /** Send a request once, because even a GET can generate a credential. Throws ApiError unless the status is 2xx. */
@@ -170,7 +185,7 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
   const toApiError = (status: number, errors: string[], data: Data = {}): ApiError =>
     new ApiError(status, errors, aclOperation(method, path), aclPath, data);
   const response = await fetch(`${BASE_URL}/v1/${path}`, request).catch(async () => {
-    throw toApiError(0, [await explainNetworkError(method, path)]);
+    throw toApiError(0, [await explainNetworkError(isWrite(method, path, body))]);
   });
   if (response.ok && !response.headers.get("Content-Type")?.startsWith("text/html")) return response;
   const text = await response.text();
@@ -252,26 +267,56 @@ async function execute(method: string, path: string, body?: Data | Blob, options
   const digest = (): string => sha256Hex([session.token, session.namespace, method, path, body, options]);
   const approvals = pendingApprovals();
   const pending = approvals.length ? approvals.find((approval) => approval.request === digest()) : undefined;
-  const response = (pending && (await unwrapIfApproved(pending, options))) ?? (await send(method, path, body, options));
-  return unlessHeld(response, digest, !!options?.wrapTtl);
+  const approved = pending && (await unwrapIfApproved(pending, options));
+  if (!isWrite(method, path, body)) {
+    if (approved) approvedReads.add(digest());
+    else approvedReads.rejectRepetition(digest);
+  }
+  return unlessHeld(approved ?? (await send(method, path, body, options)), digest, !!options?.wrapTtl);
 }
 
 /** Return the pending request with this wrapping token accessor, if this session has sent it. */
 export const findPendingApproval = (accessor: string): PendingApproval | undefined =>
   pendingApprovals().find((approval) => approval.accessor === accessor);
 
-/** Execute an approved request of this session, and return its warnings. Throws unless it has succeeded. */
-export async function executeApprovedRequest(accessor: string): Promise<string[]> {
+async function parseResponse<T>(response: Response, exact = false): Promise<ApiResponse<T>> {
+  const text = await response.text();
+  const { value, hasLossyNumbers } = text ? parseJson(text, exact) : { value: {}, hasLossyNumbers: false };
+  const hasEnvelope = "request_id" in value;
+  return {
+    data: (hasEnvelope ? (value.data ?? {}) : value) as T,
+    auth: (value.auth ?? undefined) as Data | undefined,
+    leaseSeconds: value.lease_id ? Number(value.lease_duration) : undefined,
+    wrapInfo: (value.wrap_info ?? undefined) as WrapInfo | undefined,
+    warnings: (value.warnings ?? []) as string[],
+    hasLossyNumbers,
+  };
+}
+
+/** Await a write, and have the page's queries reload if it succeeds. */
+async function refreshingPage<T>(write: Promise<T>): Promise<T> {
+  const release = holdPage();
+  try {
+    const result = await write;
+    markPageOutdated();
+    return result;
+  } finally {
+    release();
+  }
+}
+
+/** Execute an approved request of this session, and return its response. Throws unless it has succeeded. */
+export async function executeApprovedRequest(accessor: string): Promise<ApiResponse> {
   const approval = findPendingApproval(accessor);
   const response = approval && (await unwrapIfApproved(approval));
   if (!response) throw new Error("This request is no longer pending. It has expired, or was already sent.");
-  const text = await (await unlessHeld(response, () => approval.request)).text();
-  return ((text && parseJson(text, false).value.warnings) || []) as string[];
+  return refreshingPage(parseResponse(await unlessHeld(response, () => approval.request), true));
 }
 
 /**
- * Send a request to `/v1/<path>` and parse the response. `ServerWarnings` shows the warnings of any method but GET.
- * Throws ApiError, or ApprovalRequiredError as `execute` does.
+ * Send a request to `/v1/<path>` and parse the response. `ServerWarnings` shows the warnings of any method but GET, and
+ * a write with the session's token reloads the page's queries. Throws ApiError, or ApprovalRequiredError as `execute`
+ * does.
  */
 export async function apiRequest<T = Data>(
   method: string,
@@ -279,26 +324,15 @@ export async function apiRequest<T = Data>(
   body?: Data | Blob,
   options?: RequestOptions,
 ): Promise<ApiResponse<T>> {
-  const text = await (await execute(method, path, body, options)).text();
-  const { value, hasLossyNumbers } = text
-    ? parseJson(text, options?.exact ?? false)
-    : { value: {}, hasLossyNumbers: false };
-  const wrapInfo = (value.wrap_info ?? undefined) as WrapInfo | undefined;
-  const hasEnvelope = "request_id" in value;
-  const warnings = (value.warnings ?? []) as string[];
+  const request = execute(method, path, body, options).then((response) => parseResponse<T>(response, options?.exact));
+  const refreshes = isWrite(method, path, body) && options?.token === undefined && !WRITES_WITHOUT_REFRESH.test(path);
+  const response = await (refreshes ? refreshingPage(request) : request);
   if (method !== "GET")
     reportWarnings(
       `${method} ${path}`,
-      warnings.filter((text) => !MFA_WARNING.test(text) && !options?.hiddenWarnings?.test(text)),
+      response.warnings.filter((text) => !MFA_WARNING.test(text) && !options?.hiddenWarnings?.test(text)),
     );
-  return {
-    data: (hasEnvelope ? (value.data ?? {}) : value) as T,
-    auth: (value.auth ?? undefined) as Data | undefined,
-    leaseSeconds: value.lease_id ? Number(value.lease_duration) : undefined,
-    wrapInfo,
-    warnings,
-    hasLossyNumbers,
-  };
+  return response;
 }
 
 /** Download a response body as a File, named after its Content-Disposition header. */

@@ -19,6 +19,7 @@ import type { PendingMfaLogin } from "./login/login-response";
 import { LogoutPage } from "./login/logout-page";
 import { finishOidcLogin, isOidcCallback } from "./login/oidc";
 import { currentProviderRequest, isSilent } from "./login/oidc-provider";
+import { watchSession } from "./login/session-watch";
 import { renewWhileActive } from "./login/token-renewal";
 import { fetchUserKey } from "./login/user-key";
 import { atLoginListener, OnlyAtHome, WaitingForServer } from "./login-listener";
@@ -69,6 +70,7 @@ export function App(): JSX.Element {
     });
   }, []);
   useEffect(() => (loggedIn ? renewWhileActive() : undefined), [loggedIn]);
+  useEffect(() => (loggedIn ? watchSession() : undefined), [loggedIn]);
   useEffect(() => {
     if (inOidcCallback) {
       finishOidcLogin()

@@ -2,6 +2,7 @@
 
 import { ALL_WARNINGS, apiRequest, hasStatus, nullIfDenied } from "./api";
 import { fetchTokenScope } from "./namespaces";
+import { markPageOutdated } from "./refresh";
 import { hasUnsavedInput } from "./router";
 
 /** Returns whether the token has all of the given capabilities on a path. */
@@ -60,12 +61,10 @@ export async function fetchAclRules(): Promise<AclRule[]> {
   return [...toRules(response?.data.exact_paths, false), ...toRules(response?.data.glob_paths, true)];
 }
 
-const PERMISSIONS_CHANGED_EVENT = "caveau-rights";
-
 /** Make all queries reload because the user's permissions changed. Skipped while there is unsaved input. */
 export const notifyPermissionsChanged = (): void =>
   queueMicrotask(() => {
-    if (!hasUnsavedInput()) dispatchEvent(new Event(PERMISSIONS_CHANGED_EVENT));
+    if (!hasUnsavedInput()) markPageOutdated();
   });
 
 /** After a 403, permissions were withdrawn. Without a response, the action may have succeeded. */
@@ -74,10 +73,4 @@ export const outdatesPage = (error: unknown): boolean => hasStatus(error, 0, 403
 /** Reload all queries if an action's error means that the page may be outdated. */
 export function reloadIfOutdated(error: unknown): void {
   if (outdatesPage(error)) notifyPermissionsChanged();
-}
-
-/** Subscribe to permission changes. Returns a function that unsubscribes. */
-export function onPermissionsChanged(listener: () => void): () => void {
-  addEventListener(PERMISSIONS_CHANGED_EVENT, listener);
-  return () => removeEventListener(PERMISSIONS_CHANGED_EVENT, listener);
 }

@@ -28,8 +28,10 @@ export async function explainDenial({ path, operation }: ApiError): Promise<AclD
 
 /** End the session, which shows the login page, if the token has expired or was revoked. */
 export async function endSessionIfTokenInvalid(): Promise<void> {
+  const { token } = session;
   // Every valid token may read this path.
   await get<Data>("sys/internal/ui/mounts").catch((error) => {
-    if (hasStatus(error, 403)) session.end("Your session has expired or was revoked. Log in again.");
+    const isCurrent = token && token === session.token; // The user may have logged out or in meanwhile.
+    if (isCurrent && hasStatus(error, 403)) session.end("Your session has expired or was revoked. Log in again.");
   });
 }

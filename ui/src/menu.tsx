@@ -40,9 +40,15 @@ async function fetchVisibleViews(): Promise<View[]> {
 export function Menu({ page }: { page: string }): JSX.Element {
   const [open, setOpen] = useState(false); // only matters on phones
   const current = findView(page).name;
-  const views = useQuery(fetchVisibleViews, [], page);
+  const views = useQuery(fetchVisibleViews, []);
   if (views.value) void views.error; // After a failed reload, the menu is still complete, so nothing needs to be shown.
-  useEffect(() => setOpen(false), [page]);
+  const { reload } = views;
+  const previousPage = useRef(page);
+  useEffect(() => {
+    setOpen(false);
+    if (previousPage.current !== page) reload();
+    previousPage.current = page;
+  }, [page, reload]);
   const skipToContent = (event: Event): void => {
     event.preventDefault();
     focusContent();

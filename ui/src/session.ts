@@ -3,6 +3,7 @@
 // the same host. A pasted token may never expire, so it is kept in sessionStorage, which closes with the tab.
 
 import { BASE_PATH } from "./base-url";
+import { whenPageIsReleased } from "./refresh";
 
 // Servers under different sub-paths of one host share the storage, and must not receive each other's tokens.
 const TOKEN_KEY = `caveau-token${BASE_PATH}`;
@@ -94,21 +95,28 @@ export const session = {
   },
   /**
    * Call `callback` when the session changes in any tab, with the logout reason if any. Returns an unsubscribe
-   * function.
+   * function. An end that the user has not chosen, and that therefore has a reason, waits while the page is held.
    */
   subscribe(callback: (reason: string) => void): () => void {
-    const listener = (event: Event): void => callback((event as CustomEvent<string>).detail);
+    let latestEvent = {};
+    const notify = (reason: string): void => {
+      const event = (latestEvent = {});
+      if (reason) whenPageIsReleased(() => event === latestEvent && callback(reason));
+      else callback(reason);
+    };
+    const listener = (event: Event): void => notify((event as CustomEvent<string>).detail);
     const handleStorage = ({ key, newValue }: StorageEvent): void => {
       if (hasPastedToken()) return;
-      if (key === TOKEN_KEY) callback(newValue ? "" : (localStorage.getItem(LOGOUT_REASON_KEY) ?? ""));
-      if (key === MUST_CHANGE_PASSWORD_KEY && localStorage.getItem(TOKEN_KEY)) callback("");
+      if (key === TOKEN_KEY) notify(newValue ? "" : (localStorage.getItem(LOGOUT_REASON_KEY) ?? ""));
+      if (key === MUST_CHANGE_PASSWORD_KEY && localStorage.getItem(TOKEN_KEY)) notify("");
     };
     // The back/forward cache can restore a page whose session has ended since.
-    const handlePageShow = (event: PageTransitionEvent): void => void (event.persisted && callback(""));
+    const handlePageShow = (event: PageTransitionEvent): void => void (event.persisted && notify(""));
     addEventListener(SESSION_CHANGED_EVENT, listener);
     addEventListener("storage", handleStorage);
     addEventListener("pageshow", handlePageShow);
     return () => {
+      latestEvent = {};
       removeEventListener(SESSION_CHANGED_EVENT, listener);
       removeEventListener("storage", handleStorage);
       removeEventListener("pageshow", handlePageShow);

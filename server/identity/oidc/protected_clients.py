@@ -21,9 +21,9 @@ _MIN_LOGIN_TTL_SECONDS: Final = 60  # A shorter login could expire before the br
 def validate(client: Client) -> Client:
     """Return a client with its protected address, if any, as a browser spells it. Raises InvalidRequest."""
     if not client.protected_address:
-        if client.public_paths or client.require_mfa or client.login_ttl:
+        if client.public_paths or client.require_mfa or client.login_ttl or client.upstream:
             raise InvalidRequest(
-                "only a client with a protected_address can have public_paths, require_mfa or login_ttl"
+                "only a client with a protected_address can have public_paths, require_mfa, login_ttl or upstream"
             )
         return client
     address = _parse_address(client.protected_address)
@@ -41,7 +41,19 @@ def validate(client: Client) -> Client:
         )
     if client.login_ttl and not _MIN_LOGIN_TTL_SECONDS <= client.login_ttl <= GATE_LOGIN_SECONDS:
         raise InvalidRequest("login_ttl must be between one minute and 30 days, or 0 for the default")
-    return replace(client, protected_address=address)
+    upstream = client.upstream and parse_origin("upstream", client.upstream)
+    return replace(client, protected_address=address, upstream=upstream)
+
+
+def parse_origin(field: str, text: str) -> str:
+    """Return a URL without a path, in which the scheme defaults to HTTP. Raises InvalidRequest."""
+    try:
+        url = parse_url(text if "://" in text else f"http://{text}")
+    except InvalidRequest:
+        url = ""
+    if not url or urlsplit(url).path:
+        raise InvalidRequest(f"{field} must be a URL without a path, such as http://127.0.0.1:8080")
+    return url
 
 
 def is_stricter(new: Client, old: Client) -> bool:

@@ -149,6 +149,9 @@ class Client(Settings):
         "For a protected application: paths that need no login. Each is exact, such as /health, or a prefix, such as "
         "/api/*.",
     )] = later_field((), ignorable=True)  # fmt: skip
+    upstream: Annotated[str, Field(
+        "For a protected application: the URL at which the proxy reaches it. Only the generated configuration uses it.",
+    )] = later_field("", ignorable=True)  # fmt: skip
     standard_scopes: Annotated[
         bool, Field("If true, the client can request the built-in scopes profile, email and groups.")
     ] = later_field(False, ignorable=True)
@@ -201,7 +204,7 @@ class Client(Settings):
 
     def wire(self) -> dict[str, Any]:
         """Omit some settings unless they are set, so that they do not change the responses for other clients."""
-        optional = ["display_name"]
+        optional = ["display_name", "upstream"]
         if not self.protected_address:
             optional += "protected_address", "public_paths", "require_mfa", "login_ttl"
         return {name: value for name, value in Settings.wire(self).items() if value or name not in optional}

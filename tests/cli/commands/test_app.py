@@ -30,6 +30,7 @@ def test_an_application_is_added_changed_and_removed(caveau, api):
         "app", "add", "sonarr", PROTECT, "-group=media", "-public-path=/api/*", "-proxy=caddy", "-upstream=a:1"
     )
     assert added.out == api.read("identity/oidc/client/sonarr/proxy?upstream=a:1")["caddy"]
+    assert caveau("app", "show", "sonarr", "-proxy=caddy").out == added.out
     assert "already exists" in caveau("app", "add", "sonarr", PROTECT, "-everyone").err
     assert caveau("app", "update", "sonarr", "-group=admins", "-require-mfa", "-login-ttl=1s").code == 2
     api.write("identity/oidc/client/other", {"assignments": "app-sonarr"})

@@ -18,11 +18,11 @@ class Ui:
     """The web UI of a filled server, with the functions of ``probe.js``."""
 
     def __init__(self, page, api, ids, directory):
-        self.page, self.api, self._ids, self.directory = page, api, ids, directory
+        self.page, self.api, self.ids, self.directory = page, api, ids, directory
         self.prepare_tab()
 
     def prepare_tab(self):
-        login = f"localStorage.setItem('caveau-token', '{self._ids['token']}');"
+        login = f"localStorage.setItem('caveau-token', '{self.ids['token']}');"
         self.page.run_before_each_page(f"if (location.pathname === '/ui/') {{ {login} {_PROBE} }}")
 
     def probe(self, function, *arguments):
@@ -30,11 +30,11 @@ class Ui:
 
     def load(self, address):
         """Load a page anew. Without another query, the browser would only follow the fragment."""
-        self.page.open(f"{self.api.server.address}/ui/?{next(_loads)}#/{address.format_map(self._ids)}")
+        self.page.open(f"{self.api.server.address}/ui/?{next(_loads)}#/{address.format_map(self.ids)}")
         self.probe("settle")
 
     def go(self, address):
-        self.probe("go", address.format_map(self._ids))
+        self.probe("go", address.format_map(self.ids))
 
     def open(self, address, button=""):
         self.load(address)

@@ -65,6 +65,20 @@ def changed(field):
     return re.sub(r"(?<=/data/)|(?<=://)|$", "x", value, count=1)
 
 
+def required_values(ui, form, name):
+    """Return a value for each field without which the browser or the server would reject the form."""
+    known = {
+        "engines/secret/totp/": {"Key": "JBSWY3DPEHPK3PXP"},
+        "engines/secret/ssh/": {"Key type": "ca", "Allow user certificates": True},
+        "snapshots": {"Directory": str(ui.directory / "snapshots")},
+    }.get(form.address, {})
+    return [
+        (position, name if position == form.name_position else known.get(field["label"]) or changed(field))
+        for position, field in enumerate(form.fields)
+        if position == form.name_position or field["label"] in known or (field["required"] and not field["value"])
+    ]
+
+
 def open_listed(ui, line):
     """Open the form that a line of ``forms.txt`` names, and return it."""
     address, button, index, *_ = line.split(" | ")

@@ -39,7 +39,7 @@ _HELD = """path "secret/data/*" {
 
 
 def fill(api: Api) -> dict[str, str]:
-    """Create the objects. Return their IDs by name, and an administrator's login as ``token``."""
+    """Create the objects. Return their IDs by name, and the logins ``token`` (an administrator) and ``approver``."""
     ids = {}
     api.policy("admin", {"*": ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"]})
     ids["token"] = api.log_in("admin", token_policies="admin")["client_token"]
@@ -74,6 +74,7 @@ def fill(api: Api) -> dict[str, str]:
     for user, group, secret, request in ("ann", "adults", "wifi", "a"), ("bob", "children", "bank", "b"):
         login = api.log_in(user, token_policies="held")
         ids[user] = login["entity_id"]
+        ids.setdefault("approver", login["client_token"])
         api.write(
             f"identity/entity/id/{ids[user]}",
             {"name": user, "metadata": {"name": user.title(), "email": f"{user}@a.example"}},

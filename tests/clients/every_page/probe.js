@@ -1,6 +1,6 @@
 // Runs in the page before the UI does. It observes and breaks requests, and finds the forms that a user would see.
 
-const LOOKUP = /capabilities|lookup|explain|acl\/describe|control-group\/request|manifests|renew-self/;
+const LOOKUP = /capabilities|lookup|explain|acl\/describe|control-group\/request|links\/status|manifests|renew-self/;
 // A faked response has only the fields without which its page could not be rendered.
 const FAKE_DATA = { address: "https://a.example", join_code: "faked", expire_time: "2100-01-01T00:00:00Z" };
 const nativeFetch = window.fetch;
@@ -39,6 +39,7 @@ window.fetch = async (url, options = {}) => {
       probe.losesResponse = false;
       throw new TypeError("Failed to fetch");
     }
+    if (path === "sys/wrapping/unwrap") probe.unwrapped.push(await response.clone().text());
     if (isWrite) probe.writes.push({ path, status: response.status });
     else if (method === "GET") probe.reads.push(path);
     return response;
@@ -54,6 +55,8 @@ window.probe = {
   injected: 0,
   reads: [],
   writes: [],
+  /** The responses of approved requests, as text. */
+  unwrapped: [],
   writeFault: 0,
   failingRead: "",
   /** Whether the next write reaches the server, but its response does not come back. */
@@ -86,6 +89,21 @@ window.probe = {
     await probe.settle();
     await probe.expand();
   },
+  /** Reveal every masked value. */
+  async reveal() {
+    await probe.expand();
+    for (const button of all("button")) if (nameOf(button).startsWith("Show ")) button.click();
+    await probe.settle();
+  },
+  /** Leave the result of a form as a user would, and dismiss its warnings. */
+  async dismiss() {
+    document.querySelector("dialog[open]")?.close();
+    await probe.settle();
+    all(".warnings button")[0]?.click();
+    await probe.settle();
+  },
+  /** Return the accessor in the approval link that the page shows, if any. */
+  approvalAccessor: () => all("input[readonly]").map((field) => field.value.split("#/approve/")[1]).find(Boolean),
   /** Return the label of each form's submit button, and its fields. */
   forms: () =>
     all("form").map((form) => ({

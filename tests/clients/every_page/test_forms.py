@@ -6,27 +6,13 @@ import re
 
 import pytest
 
-from .forms import LINES, changed, open_listed
+from .forms import LINES, open_listed, required_values
 
 pytestmark = pytest.mark.slow
 
 # These accept a name again, but must still leave the first object alone. The name of a token or a CA is only a label,
 # the SSH guide offers the existing CA, and the role form for devices gives way to the one that issues a certificate.
 _ACCEPTS_NAME_AGAIN = re.compile(r"tokens: New token|.* > Create CA$|certificates: New device certificate")
-
-
-def required_values(ui, form, name):
-    """Return a value for each field without which the browser or the server would reject the form."""
-    known = {
-        "engines/secret/totp/": {"Key": "JBSWY3DPEHPK3PXP"},
-        "engines/secret/ssh/": {"Key type": "ca", "Allow user certificates": True},
-        "snapshots": {"Directory": str(ui.directory / "snapshots")},
-    }.get(form.address, {})
-    return [
-        (position, name if position == form.name_position else known.get(field["label"]) or changed(field))
-        for position, field in enumerate(form.fields)
-        if position == form.name_position or field["label"] in known or (field["required"] and not field["value"])
-    ]
 
 
 def submit(ui, form, values):

@@ -8,7 +8,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from caveau.common.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.storage.raft.store import RaftStore
 from caveau.storage.repair.location import Location
@@ -22,6 +22,7 @@ from .snapshotting import KINDS, in_chunks, on_disk, put, restore, save, value
 from .test_schedule import ADVICE
 
 DAY = 86400
+UNDO = "sys/storage/raft/undo-snapshots"
 
 
 @pytest.fixture(params=KINDS)
@@ -69,6 +70,43 @@ async def test_the_named_file_undoes_a_restore_even_after_a_second_one(server, t
     await server.seal()
     await server.unseal()
     assert not server.core.problems.current()
+
+
+async def listed(server, token=None):
+    return [each["file"] for each in (await server.call("read", UNDO, token=token)).data["snapshots"]]
+
+
+async def test_a_listed_snapshot_undoes_the_restore(server, tmp_path):
+    assert await listed(server) == []
+    snapshot = await save(server)
+    await put(server, "app", "newer")
+    await restore(server, snapshot)
+    (file,) = await undo_files(tmp_path)
+    partial = file.with_name(f"{file.name}.part")
+    await asyncio.to_thread(partial.write_bytes, snapshot)
+    assert await listed(server) == [file.name]
+    for name in (partial.name, str(file), f"../{file.parent.name}/{file.name}"):
+        with pytest.raises(NotFound):
+            await server.call("update", f"{UNDO}/restore", {"file": name})
+    await server.call("update", f"{UNDO}/restore", {"file": file.name})
+    assert await value(server, "app") == "newer"
+
+
+async def test_an_undo_needs_sudo_and_the_permission_to_upload(server):
+    await restore(server, await save(server))
+    (file,) = await listed(server)
+
+    async def undo(capabilities, upload):
+        rules = f'path "{UNDO}*" {{ capabilities = {capabilities} }}'
+        await server.policy("undo", rules + f'\npath "sys/storage/raft/snapshot" {{ capabilities = ["{upload}"] }}')
+        await server.call("update", f"{UNDO}/restore", {"file": file}, token=await server.token(["undo"]))
+
+    for capabilities, upload in ('["update", "sudo"]', "deny"), ('["read", "update"]', "update"):
+        with pytest.raises(PermissionDenied):
+            await undo(capabilities, upload)
+    with pytest.raises(PermissionDenied):
+        await listed(server, await server.token(["undo"]))
+    await undo('["update", "sudo"]', "update")
 
 
 @asynccontextmanager

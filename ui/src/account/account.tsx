@@ -1,5 +1,4 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { Card } from "../components/card";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
@@ -15,8 +14,6 @@ import { MfaSettingsCard } from "./mfa-settings";
 
 /** Renders the user's own account settings: password, passkeys, MFA, sessions and token. */
 export function AccountPage(): JSX.Element {
-  const [reloadCount, setReloadCount] = useState(0);
-  const reload = (): void => setReloadCount((count) => count + 1);
   const currentUser = useQuery(() => Promise.all([fetchCurrentUser(), fetchOwnPasskeys()]), []);
   return (
     <>
@@ -24,7 +21,7 @@ export function AccountPage(): JSX.Element {
       <QueryResult query={currentUser}>
         {([{ login, isExternal }, own]) =>
           own?.passkey_only ? null : login ? (
-            <ChangePasswordCard login={login} reloadCount={reloadCount} onChanged={reload} />
+            <ChangePasswordCard login={login} />
           ) : isExternal ? (
             <Card title="Password">
               <p>
@@ -35,9 +32,9 @@ export function AccountPage(): JSX.Element {
           ) : null
         }
       </QueryResult>
-      <OwnPasskeysCard reloadCount={reloadCount} onChanged={reload} />
-      <MfaSettingsCard reloadCount={reloadCount} onChanged={reload} />
-      <SessionsCard path={OWN_SESSIONS_PATH} reloadCount={reloadCount} />
+      <OwnPasskeysCard />
+      <MfaSettingsCard />
+      <SessionsCard path={OWN_SESSIONS_PATH} />
       <CurrentTokenCard />
     </>
   );

@@ -17,25 +17,19 @@ import { AddPasskey } from "../passkeys/own-passkeys";
 
 interface Props {
   login: UserpassAccount;
-  /** Change it when the user's passkeys may have changed. */
-  reloadCount?: number;
-  onChanged: () => void;
+  onChanged?: () => void;
 }
 
 /** Renders the form with which users change their own userpass password. */
-export function ChangePasswordCard({ login, reloadCount, onChanged }: Props): JSX.Element {
+export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
   const [currentPassword, setCurrentPassword] = useState("");
   const [newPassword, setNewPassword] = useState("");
   const [revokeOthers, setRevokeOthers] = useState(true);
   const path = changePasswordPath(login);
   const may = useQuery(() => fetchCapabilities(path), [path]);
-  const own = useQuery(fetchOwnPasskeys, [], reloadCount).value;
+  const own = useQuery(fetchOwnPasskeys, []).value;
   const removesPasskeys = revokeOthers && Boolean(own?.passkeys.length);
   const [offersPasskey, setOffersPasskey] = useState(false);
-  const handlePasskeyAdded = (): void => {
-    setOffersPasskey(false);
-    onChanged();
-  };
   const changePassword = async (): Promise<void> => {
     await post(encodePath(path), {
       password: currentPassword,
@@ -46,7 +40,7 @@ export function ChangePasswordCard({ login, reloadCount, onChanged }: Props): JS
     setNewPassword("");
     setOffersPasskey(removesPasskeys);
     showToast("Password changed.");
-    onChanged();
+    onChanged?.();
   };
   return (
     <Card title="Password">
@@ -92,7 +86,7 @@ export function ChangePasswordCard({ login, reloadCount, onChanged }: Props): JS
         <>
           <p role="status">To log in without your password again, add your passkey again.</p>
           <DialogButton label="Add your passkey again">
-            {(close) => <AddPasskey own={own} onChanged={handlePasskeyAdded} onClose={close} />}
+            {(close) => <AddPasskey own={own} onAdded={() => setOffersPasskey(false)} onClose={close} />}
           </DialogButton>
         </>
       ) : null}

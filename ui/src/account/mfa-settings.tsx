@@ -23,16 +23,10 @@ interface NewCodes {
 }
 
 /** Shows whether the user's logins need a code, and lets the user change that. */
-export function MfaSettingsCard({
-  reloadCount,
-  onChanged,
-}: {
-  reloadCount: number;
-  onChanged: () => void;
-}): JSX.Element | null {
-  const { value: status } = useQuery(fetchOwnMfaStatus, [], reloadCount);
+export function MfaSettingsCard(): JSX.Element | null {
+  const { value: status } = useQuery(fetchOwnMfaStatus, []);
   if (!status || (status.passkey_only && !status.enabled && !status.required)) return null; // no password to protect
-  const dialog = { hasPasskey: Boolean(status.passkeys), onChanged };
+  const dialog = { hasPasskey: Boolean(status.passkeys) };
   return (
     <Card title="Two-factor authentication" actions={<MfaBadge status={status} />}>
       <p>{describeMfaStatus(status)}</p>
@@ -82,7 +76,6 @@ function describeMfaStatus({
 
 interface DialogProps {
   hasPasskey: boolean;
-  onChanged: () => void;
   onClose: () => void;
 }
 
@@ -101,19 +94,13 @@ function CurrentCodeField({ hasPasskey, ...props }: CurrentCodeProps): JSX.Eleme
 const currentFactor = async (code: string): Promise<Data> => (code ? { current_code: code } : confirmWithPasskey());
 
 /** Generates a TOTP key, has the user confirm it with a code, and then shows the new recovery codes. */
-function SetUpAuthenticator({
-  replaces,
-  hasPasskey,
-  onChanged,
-  onClose,
-}: DialogProps & { replaces: boolean }): JSX.Element {
+function SetUpAuthenticator({ replaces, hasPasskey, onClose }: DialogProps & { replaces: boolean }): JSX.Element {
   const key = useSingleRequest(() => post<TotpKey>(`${MFA_SELF_PATH}/generate`));
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
   const handleEnabled = ({ recovery_codes: created }: NewCodes): void => {
     showToast("Two-factor authentication is on.");
     setCodes(created);
-    onChanged();
   };
   return (
     <QueryResult query={key}>
@@ -192,7 +179,7 @@ function ConfirmKey(props: {
 }
 
 /** Replaces the user's recovery codes, given a current code, and shows the new ones. */
-function RegenerateRecoveryCodes({ hasPasskey, onChanged, onClose }: DialogProps): JSX.Element {
+function RegenerateRecoveryCodes({ hasPasskey, onClose }: DialogProps): JSX.Element {
   const [currentCode, setCurrentCode] = useState("");
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
@@ -200,7 +187,6 @@ function RegenerateRecoveryCodes({ hasPasskey, onChanged, onClose }: DialogProps
     setCodes(
       (await post<NewCodes>(`${MFA_SELF_PATH}/recovery-codes`, await currentFactor(currentCode))).recovery_codes,
     );
-    onChanged();
   };
   return (
     <Form action={renew} submitLabel="Generate codes" onCancel={onClose}>
@@ -211,13 +197,12 @@ function RegenerateRecoveryCodes({ hasPasskey, onChanged, onClose }: DialogProps
 }
 
 /** Disables the user's MFA, given a current code. */
-function DisableMfaForm({ hasPasskey, onChanged, onClose }: DialogProps): JSX.Element {
+function DisableMfaForm({ hasPasskey, onClose }: DialogProps): JSX.Element {
   const [currentCode, setCurrentCode] = useState("");
   const disable = async (): Promise<void> => {
     await post(`${MFA_SELF_PATH}/disable`, await currentFactor(currentCode));
     showToast("Two-factor authentication is off.");
     onClose();
-    onChanged();
   };
   return (
     <Form action={disable} submitLabel="Turn off 2FA" danger onCancel={onClose}>

@@ -1,11 +1,11 @@
 import type { JSX } from "preact";
 import { saveTextAsFile } from "../components/download";
 import { Form } from "../components/form";
-import { useUnsavedChangesWarning } from "../router";
+import { useShownOnce } from "../components/shown-once";
 
 /** Shows new recovery codes, which the server returns only once. */
 export function RecoveryCodes({ codes, onDone }: { codes: string[]; onDone: () => Promise<void> }): JSX.Element {
-  useUnsavedChangesWarning(true, "Close this dialog? The recovery codes will not be shown again.");
+  useShownOnce("Close this dialog? The recovery codes will not be shown again.");
   const text = `${codes.join("\n")}\n`;
   const download = { label: "Download", action: async () => saveTextAsFile(text, "caveau-recovery-codes.txt") };
   return (

@@ -12,7 +12,6 @@ import { NO_LOGIN, OTHER } from "./presets";
 interface Props {
   name: string;
   client: Client;
-  onSaved: () => void;
   onClose: () => void;
 }
 
@@ -22,7 +21,7 @@ const toFields = (client: Client): { address: string; uris: string } => ({
 });
 
 /** Changes an application's address. Its redirect URIs follow the address until the user edits them. */
-export function AddressForm({ name, client, onSaved, onClose }: Props): JSX.Element {
+export function AddressForm({ name, client, onClose }: Props): JSX.Element {
   const [hasEditedUris, setHasEditedUris] = useState(false);
   const draft = useDraft(toFields(client), {
     read: async () => toFields(await get<Client>(clientPath(name))),
@@ -49,7 +48,6 @@ export function AddressForm({ name, client, onSaved, onClose }: Props): JSX.Elem
   const save = async (): Promise<void> => {
     await draft.save();
     showToast("Address saved. Update the application's own settings too.");
-    onSaved();
     onClose();
   };
   return (
@@ -74,7 +72,7 @@ export function AddressForm({ name, client, onSaved, onClose }: Props): JSX.Elem
 }
 
 /** Changes the address of an application that a reverse proxy protects. */
-export function ProtectedAddressForm({ name, client, onSaved, onClose }: Props): JSX.Element {
+export function ProtectedAddressForm({ name, client, onClose }: Props): JSX.Element {
   const draft = useDraft(
     { address: addressOf(client) },
     {
@@ -88,7 +86,6 @@ export function ProtectedAddressForm({ name, client, onSaved, onClose }: Props):
   const save = async (): Promise<void> => {
     await draft.save();
     showToast("Address saved. Update the proxy's configuration too.");
-    onSaved();
     onClose();
   };
   return (

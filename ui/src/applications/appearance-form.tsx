@@ -28,7 +28,6 @@ async function toIcon(file: File): Promise<string> {
 interface Props {
   name: string;
   client: Client;
-  onSaved: () => void;
   onClose: () => void;
 }
 
@@ -39,7 +38,7 @@ const toFields = (client: Client): { displayName: string; iconFile: File | null;
 });
 
 /** Changes the name and icon that users see for an application. */
-export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.Element {
+export function AppearanceForm({ name, client, onClose }: Props): JSX.Element {
   const draft = useDraft(toFields(client), {
     read: async () => toFields(await get<Client>(clientPath(name))),
     write: async ({ displayName, iconFile, removesIcon }) => {
@@ -49,7 +48,6 @@ export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.E
   });
   const submit = async (): Promise<void> => {
     await draft.save();
-    onSaved();
     onClose();
   };
   return (

@@ -133,7 +133,7 @@ function LastStep({ name, audience }: { name: string; audience: Audience }): JSX
         {(client) => (
           <>
             <MissingClaims client={client} audience={audience} />
-            {client.protected_address ? <ProtectionForm name={name} client={client} onSaved={query.reload} /> : null}
+            {client.protected_address ? <ProtectionForm name={name} client={client} /> : null}
             <Instructions name={name} client={client} />
           </>
         )}

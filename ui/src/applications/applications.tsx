@@ -96,12 +96,12 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
         {loaded?.may(path, "update") ? (
           <>
             <DialogButton label="Name and icon" icon={Image}>
-              {(close) => <AppearanceForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
+              {(close) => <AppearanceForm name={name} client={loaded.client} onClose={close} />}
             </DialogButton>
             <DialogButton label="Change address" icon={Pencil}>
               {(close) => {
                 const Editor = loaded.client.protected_address ? ProtectedAddressForm : AddressForm;
-                return <Editor name={name} client={loaded.client} onSaved={query.reload} onClose={close} />;
+                return <Editor name={name} client={loaded.client} onClose={close} />;
               }}
             </DialogButton>
           </>
@@ -112,15 +112,13 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
           <>
             <Card title="Users">
               {audience !== undefined && may(path, "update") ? (
-                <AudienceForm name={name} saved={audience} onSaved={query.reload} />
+                <AudienceForm name={name} saved={audience} />
               ) : (
                 <p>Assignments: {client.assignments.join(", ") || "none"}</p>
               )}
             </Card>
             {audience === undefined ? null : <MissingClaims client={client} audience={audience} />}
-            {client.protected_address && may(path, "update") ? (
-              <ProtectionForm name={name} client={client} onSaved={query.reload} />
-            ) : null}
+            {client.protected_address && may(path, "update") ? <ProtectionForm name={name} client={client} /> : null}
             <Instructions name={name} client={client} />
             {may(path, "delete") ? (
               <ConfirmButton
@@ -141,7 +139,7 @@ const toFields = (audience: Audience): { isOpen: boolean; groups: string[] } => 
   groups: audience ?? [],
 });
 
-function AudienceForm({ name, saved, onSaved }: { name: string; saved: Audience; onSaved: () => void }): JSX.Element {
+function AudienceForm({ name, saved }: { name: string; saved: Audience }): JSX.Element {
   const changes = useChanges();
   const fetchCurrent = async (): Promise<Audience> => {
     const audience = await fetchAudience(name, await get<Client>(clientPath(name)));
@@ -165,7 +163,7 @@ function AudienceForm({ name, saved, onSaved }: { name: string; saved: Audience;
   };
   return (
     <AudienceFields value={isOpen ? null : groups} onChange={setAudience}>
-      {(fields) => <SaveForm action={() => draft.save().then(onSaved)}>{fields}</SaveForm>}
+      {(fields) => <SaveForm action={draft.save}>{fields}</SaveForm>}
     </AudienceFields>
   );
 }

@@ -41,7 +41,6 @@ export function AudienceFields({ value, onChange, children }: Props): JSX.Elemen
   const selectNewGroup = (id: string): void => {
     onChange([...(value ?? []), id]);
     setIsAddingGroup(false);
-    query.reload();
   };
   const fields = (
     <>

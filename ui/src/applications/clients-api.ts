@@ -20,7 +20,8 @@ export interface Client extends ClientUris {
   icon?: string;
   assignments: string[];
   standard_scopes: boolean;
-  /** Only a protected application has these three. */
+  /** Only a protected application has these. */
+  upstream?: string;
   public_paths?: string[];
   require_mfa?: boolean;
   login_ttl?: number;

@@ -33,9 +33,9 @@ export function Instructions({ name, client }: { name: string; client: Client })
         <QueryResult query={query}>
           {(discovery) => (
             <>
-              <IssuerNotice issuer={discovery.issuer} onChanged={query.reload} />
+              <IssuerNotice issuer={discovery.issuer} />
               {address ? (
-                <ProxySnippets name={name} address={address} publicPaths={String(client.public_paths)} />
+                <ProxySnippets name={name} address={address} />
               ) : (
                 <Configuration client={client} discovery={discovery} />
               )}
@@ -49,7 +49,7 @@ export function Instructions({ name, client }: { name: string; client: Client })
 }
 
 /** Warns if applications would send their users to a different address than the one in this browser. */
-function IssuerNotice({ issuer, onChanged }: { issuer: string; onChanged: () => void }): JSX.Element | null {
+function IssuerNotice({ issuer }: { issuer: string }): JSX.Element | null {
   const address = issuer.split("/v1/")[0] ?? "";
   if (address.replace(/^(https:.*):443$/, "$1") === BASE_URL) return null;
   const canChange = !BASE_PATH && !isLoopbackUrl(BASE_URL); // an explicit issuer cannot have a path
@@ -68,7 +68,7 @@ function IssuerNotice({ issuer, onChanged }: { issuer: string; onChanged: () => 
         <ConfirmButton
           label="Use my address"
           question={`Change the issuer's address to ${BASE_URL}? You must then update all applications that already log in through Caveau.`}
-          action={() => post(PROVIDER_PATH, { issuer: BASE_URL }).then(onChanged)}
+          action={() => post(PROVIDER_PATH, { issuer: BASE_URL })}
         />
       ) : null}
     </>

@@ -54,16 +54,7 @@ export function MissingClaims({ client, audience }: { client: Client; audience: 
             subtitle={describeMissingClaims(user, preset)}
           >
             <DialogButton label={`Edit ${verbatim(entityDisplayName(user))}`} icon={Pencil} iconOnly>
-              {(close) => (
-                <ProfileCard
-                  path={`identity/entity/id/${user.id}`}
-                  entity={user}
-                  onChanged={() => {
-                    close();
-                    query.reload();
-                  }}
-                />
-              )}
+              {(close) => <ProfileCard path={`identity/entity/id/${user.id}`} entity={user} onSaved={close} />}
             </DialogButton>
           </ListItem>
         ))}

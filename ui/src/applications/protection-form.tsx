@@ -9,18 +9,20 @@ import { formatTtl } from "../engines/ttl";
 import { type Client, clientPath } from "./clients-api";
 
 const toFields = (client: Client) => ({
+  upstream: client.upstream ?? "",
   public_paths: (client.public_paths ?? []).join(", "),
   require_mfa: Boolean(client.require_mfa),
   login_ttl: formatTtl(client.login_ttl ?? 0),
 });
 
 /** Changes the rules of an application that a reverse proxy protects. */
-export function ProtectionForm(props: { name: string; client: Client; onSaved: () => void }): JSX.Element {
+export function ProtectionForm(props: { name: string; client: Client }): JSX.Element {
   const path = clientPath(props.name);
   const draft = useDraft(toFields(props.client), {
     read: async () => toFields(await get<Client>(path)),
-    write: ({ public_paths: paths, require_mfa, login_ttl: ttl }) =>
+    write: ({ upstream, public_paths: paths, require_mfa, login_ttl: ttl }) =>
       post(path, {
+        upstream: upstream?.trim(),
         public_paths: paths?.split(/[\s,]+/).filter(Boolean),
         require_mfa,
         login_ttl: ttl === undefined ? undefined : ttl.trim() || 0,
@@ -28,7 +30,7 @@ export function ProtectionForm(props: { name: string; client: Client; onSaved: (
   });
   return (
     <Card title="Rules">
-      <SaveForm action={() => draft.save().then(props.onSaved)}>
+      <SaveForm action={draft.save}>
         <Checkbox
           label="Require two-factor authentication or a passkey"
           checked={draft.values.require_mfa}
@@ -40,11 +42,20 @@ export function ProtectionForm(props: { name: string; client: Client; onSaved: (
           {...draft.bind("login_ttl")}
         />
         {props.client.protected_address?.includes("*") ? null : (
-          <Field
-            label="Public paths"
-            hint="Paths that need no login, separated by commas, such as /health, /api/*."
-            {...draft.bind("public_paths")}
-          />
+          <>
+            {" "}
+            <Field
+              label="Public paths"
+              hint="Paths that need no login, separated by commas, such as /health, /api/*."
+              {...draft.bind("public_paths")}
+            />
+            <Field
+              label="Upstream"
+              hint="The URL at which only the proxy reaches the application. It goes into the configuration below."
+              placeholder="http://127.0.0.1:8080"
+              {...draft.bind("upstream")}
+            />
+          </>
         )}
       </SaveForm>
     </Card>

@@ -27,8 +27,7 @@ type Proxy = keyof typeof PROXIES;
 const CA_PATH = `/etc/ssl/${CA_FILE}`;
 
 /** Shows the configuration with which a reverse proxy protects the application of the client `name`. */
-export function ProxySnippets(props: { name: string; address: string; publicPaths: string }): JSX.Element {
-  const { name, address, publicPaths } = props;
+export function ProxySnippets({ name, address }: { name: string; address: string }): JSX.Element {
   const isWildcard = address.includes("*");
   const [proxy, setProxy] = useState<Proxy>("caddy");
   const [settings, setSettings] = useState("");
@@ -38,8 +37,7 @@ export function ProxySnippets(props: { name: string; address: string; publicPath
     if (serverCa) parameters.set("ca_file", CA_PATH);
     const snippets = await get<Record<Proxy | "server_address", string>>(`${clientPath(name)}/proxy?${parameters}`);
     return { snippets, caCertificate: snippets.server_address.startsWith("https:") ? serverCa : "" };
-    // eslint-disable-next-line react-hooks/exhaustive-deps -- The server puts these settings into the snippets.
-  }, [name, address, publicPaths, settings]);
+  }, [name, settings]);
   const update = (fields: FormData): void => {
     const entries = [...fields].map(([key, value]) => [key, String(value).trim()]);
     setSettings(String(new URLSearchParams(entries.filter(([, value]) => value))));
@@ -53,14 +51,6 @@ export function ProxySnippets(props: { name: string; address: string; publicPath
         onValueChange={(chosen) => setProxy(chosen as Proxy)}
       />
       <Form action={async (fields) => update(fields)} submitLabel="Update the configuration" secondary>
-        {isWildcard ? null : (
-          <Field
-            label="Upstream"
-            name="upstream"
-            hint="The URL at which only the proxy reaches the application. It is not stored, so enter it each time."
-            placeholder="http://127.0.0.1:8080"
-          />
-        )}
         <Field
           label="URL of Caveau"
           name="server_address"

@@ -1,6 +1,8 @@
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import {
   ALL_WARNINGS,
+  type ApiResponse,
   type Data,
   executeApprovedRequest,
   findPendingApproval,
@@ -20,9 +22,10 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { isGeneratedEntityName } from "../identity/model";
-import { navigate } from "../router";
+import { leaveDeletedObject, navigate } from "../router";
 import { verbatim } from "../translation";
 import { reportWarnings } from "../warnings";
+import { ApprovedResponse } from "./approved-response";
 import { RequestSubject } from "./request-subject";
 
 const REQUEST_PATH = "sys/control-group/request";
@@ -59,13 +62,24 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
     const { data, warnings } = await save<{ approved: boolean }>(AUTHORIZE_PATH, { accessor }, ALL_WARNINGS);
     if (warnings.length) throw new Error(warnings.join(" ")); // The approval does not count.
     showToast(data.approved ? "Request approved." : "Your approval was recorded. The request needs more approvals.");
-    query.reload();
   };
+  const [completed, setCompleted] = useState<{ request: Data; response: ApiResponse } | null>(null);
   const execute = async (): Promise<void> => {
-    reportWarnings(accessor, await executeApprovedRequest(accessor));
+    const response = await executeApprovedRequest(accessor);
+    reportWarnings(accessor, response.warnings);
+    if (response.auth || Object.keys(response.data).length)
+      return setCompleted({ request: query.value?.request?.request_data ?? {}, response });
     showToast("Request completed.");
     navigate("start");
   };
+  if (completed) {
+    return (
+      <>
+        <PageTitle text="Request completed" description="Its response is shown only once." />
+        <ApprovedResponse {...completed} onDone={() => leaveDeletedObject("start")} />
+      </>
+    );
+  }
   return (
     <>
       <PageTitle text="Approve a request" description="The server runs this request only after it has been approved." />

@@ -26,8 +26,9 @@ export function Dialog({ title, onClose, children }: Props): JSX.Element {
   const elementRef = useRef<HTMLDialogElement>(null);
   const titleId = useId();
   const [promptsOnOpen] = useState(currentPrompts); // closing does not discard changes on the page behind
+  const isHiddenForLogin = useRef(false);
   const handleClose = (): void => {
-    if (!session.token) return;
+    if (isHiddenForLogin.current) return;
     const prompt = currentPrompts()
       .filter((each) => !promptsOnOpen.includes(each))
       .at(-1);
@@ -40,6 +41,7 @@ export function Dialog({ title, onClose, children }: Props): JSX.Element {
     elementRef.current?.focus(); // an `autofocus` field takes the focus afterwards
     // Hide the dialog while logged out, because it would block the login form.
     const unsubscribe = session.subscribe(() => {
+      isHiddenForLogin.current = !session.token;
       if (!session.token) elementRef.current?.close();
       else if (!elementRef.current?.open) elementRef.current?.showModal();
     });

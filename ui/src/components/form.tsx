@@ -8,6 +8,7 @@ import { mayCloseDialog } from "./dialog";
 import { EditConflictError } from "./draft";
 import { ErrorMessage } from "./error-message";
 import { clearInvalid, markInvalid, markRejectedFields } from "./invalid-fields";
+import { useHeldPage } from "./shown-once";
 
 interface Props {
   /** Called on submit with the values of the named fields. */
@@ -42,6 +43,7 @@ export function Form(props: Props): JSX.Element {
   const [error, setError] = useState<Error | null>(null);
   const [busy, setBusy] = useState(false);
   const [isDirty, setIsDirty] = useState(false);
+  useHeldPage(busy);
   const formRef = useRef<HTMLFormElement>(null);
   const outdatingError = useRef<unknown>(null);
   useEffect(() => () => reloadIfOutdated(outdatingError.current), []); // on unmount, after the user has seen the error

@@ -4,6 +4,7 @@ import { Card } from "./card";
 import { Form } from "./form";
 import { Table } from "./table";
 import { MAX_ROWS, TruncationNotice } from "./truncation-notice";
+import { useRefreshListener } from "./use-query";
 import { WarningList } from "./warning-list";
 
 interface Props {
@@ -18,6 +19,7 @@ interface Props {
 /** Renders a card whose table is loaded only when the user clicks a button, for expensive queries. */
 export function OnDemandTable({ title, submitLabel, headers, emptyText, warnings = [], load }: Props): JSX.Element {
   const [rows, setRows] = useState<ComponentChildren[][] | null>(null);
+  useRefreshListener(() => setRows(null));
   return (
     <Card title={title}>
       {rows ? (

@@ -1,5 +1,6 @@
 import type { ComponentChildren, JSX } from "preact";
 import { ApiError, ApprovalRequiredError } from "../api";
+import { OutdatedApprovalError } from "../approvals/approved-reads";
 import { PROXY_LOGIN_MESSAGE } from "../proxy-errors";
 import { ErrorMessage } from "./error-message";
 import type { Query } from "./use-query";
@@ -8,6 +9,7 @@ import type { Query } from "./use-query";
 export function QueryError({ error, reload }: { error: Error; reload?: () => void }): JSX.Element {
   const isRetryable =
     error instanceof ApprovalRequiredError ||
+    error instanceof OutdatedApprovalError ||
     (error instanceof ApiError && (error.status === 0 || error.status >= 500));
   // After a proxy's login has expired, only loading the whole page leads to its login form.
   const needsPage = !reload || error.message === PROXY_LOGIN_MESSAGE;
@@ -17,7 +19,7 @@ export function QueryError({ error, reload }: { error: Error; reload?: () => voi
       {isRetryable ? (
         <p>
           <button type="button" onClick={() => (needsPage ? location.reload() : reload())}>
-            Try again
+            {error instanceof OutdatedApprovalError ? "Request approval" : "Try again"}
           </button>
         </p>
       ) : null}

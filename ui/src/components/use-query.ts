@@ -1,11 +1,13 @@
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { hasStatus } from "../api";
-import { onPermissionsChanged } from "../capabilities";
+import { ApprovalRequiredError, hasStatus } from "../api";
+import { approvedReads, OutdatedApprovalError } from "../approvals/approved-reads";
+import { isOutdated, isPageHeld, onRefresh, tick } from "../refresh";
+import { currentPrompts } from "../router";
 import { Store } from "../store";
 import { isSameValue } from "./same-value";
 
 export interface Query<T> {
-  /** The result for the current dependencies. It stays after a failed reload, unless the object is denied or gone. */
+  /** The result for the current dependencies. See `survives` for what a failed reload does to it. */
   value?: T;
   /** The last result for any dependencies, to avoid flicker while `value` loads. Never act on it. */
   previous?: T;
@@ -50,25 +52,40 @@ export function useFailureNotice(error: Error | undefined, reload: () => void, i
   }, [error]);
 }
 
+/** Check whether a query's value stays after a reload has failed. The components that depend on it go with it. */
+function survives(error: Error): boolean {
+  if (isPageHeld()) return true;
+  if (error instanceof ApprovalRequiredError || error instanceof OutdatedApprovalError)
+    return currentPrompts().length > 0; // unsaved edits
+  return !hasStatus(error, 403, 404);
+}
+
+/** Call `listener` when the page's queries reload, to discard data that was not loaded by a query. */
+export function useRefreshListener(listener: () => void): void {
+  const latest = useRef(listener);
+  latest.current = listener;
+  const [createdAt] = useState(tick);
+  useEffect(() => onRefresh(createdAt, () => latest.current()), [createdAt]);
+}
+
 /**
- * Run `load` on mount, and again when `deps` or the user's permissions change or `reload` is called. It may run more
+ * Run `load` on mount, and again when `deps` change, after any write, and when `reload` is called. It may run more
  * often than that, so it must not change anything, and never generate or consume a credential. Arrays and objects
- * in `deps` are compared by their contents.
- *
- * A change of `reloadKey` acts like `reload`: the value stays while it loads, and so do the dialogs that depend on it.
+ * in `deps` are compared by their contents. During a reload, the value stays, and so do the dialogs that depend on it.
  */
-export function useQuery<T>(load: () => Promise<T>, deps: unknown[], reloadKey?: unknown): Query<T> {
+export function useQuery<T>(load: () => Promise<T>, deps: unknown[]): Query<T> {
   const subject = useStable(deps);
-  const revision = useStable(reloadKey);
   const latestLoad = useRef(load);
   latestLoad.current = load;
   const [state, setState] = useState<{ subject?: object; value?: T; error?: Error }>({});
   const [reloadCount, setReloadCount] = useState(0);
+  const loadedAt = useRef(Infinity);
   useEffect(() => {
     let isCurrent = true;
+    loadedAt.current = tick();
     const fail = (error: Error): void =>
       setState((old) => {
-        const keepsValue = old.subject === subject && !hasStatus(error, 403, 404);
+        const keepsValue = old.subject === subject && survives(error);
         return { subject, error, value: keepsValue ? old.value : undefined };
       });
     loadWithRetry(latestLoad.current, () => isCurrent).then(
@@ -78,9 +95,13 @@ export function useQuery<T>(load: () => Promise<T>, deps: unknown[], reloadKey?:
     return () => {
       isCurrent = false;
     };
-  }, [subject, revision, reloadCount]);
+  }, [subject, reloadCount]);
   const reload = useCallback(() => setReloadCount((count) => count + 1), []);
-  useEffect(() => onPermissionsChanged(reload), [reload]);
+  useRefreshListener(() => {
+    if (!isOutdated(loadedAt.current)) return;
+    approvedReads.beginRefresh();
+    reload();
+  });
 
   const { value, error } = state.subject === subject ? state : {};
   const readError = useRef<Error | undefined>(undefined);

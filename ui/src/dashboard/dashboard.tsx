@@ -57,7 +57,7 @@ export function DashboardPage(): JSX.Element {
         {({ kvs, steps, problems, projects, applications, isAdministrator, isOperator }) => {
           const content = (
             <>
-              <ProblemCards problems={problems} onDismissed={query.reload} />
+              <ProblemCards problems={problems} />
               <HeldProjectsCard projects={projects} />
               <FirstStepsCard steps={steps} onSkipped={query.reload} />
               <ApplicationTiles applications={applications} />

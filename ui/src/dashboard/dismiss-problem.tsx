@@ -18,15 +18,13 @@ interface Props {
   /** The problem's `dismiss_path`. */
   path: string;
   onClose: () => void;
-  onDismissed: () => void;
 }
 
 /** Asks before it dismisses a problem for all users. */
-export function DismissProblemForm({ kind, path, onClose, onDismissed }: Props): JSX.Element {
+export function DismissProblemForm({ kind, path, onClose }: Props): JSX.Element {
   const dismiss = async (query = ""): Promise<void> => {
     await remove(encodePath(path) + query);
     onClose();
-    onDismissed();
   };
   if (kind === "abandoned_credentials") return <AbandonedCredentials path={path} dismiss={dismiss} onClose={onClose} />;
   return (

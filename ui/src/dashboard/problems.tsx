@@ -80,7 +80,7 @@ async function readProblems(): Promise<Problem[]> {
 /** Read the problems of this node and of the active node. A user who may not see them only learns that there are some. */
 export const loadProblems = (): Promise<Problem[]> => readProblems().catch(loadFailure);
 
-export function ProblemCards({ problems, onDismissed }: { problems: Problem[]; onDismissed: () => void }): JSX.Element {
+export function ProblemCards({ problems }: { problems: Problem[] }): JSX.Element {
   return (
     <div class="server-problems">
       {problems.map(({ kind, title, subject, cause, since, advice, dismiss_path: path }) => (
@@ -99,7 +99,7 @@ export function ProblemCards({ problems, onDismissed }: { problems: Problem[]; o
           </p>
           {path ? (
             <DialogButton label="Dismiss" heading={title}>
-              {(close) => <DismissProblemForm kind={kind} path={path} onClose={close} onDismissed={onDismissed} />}
+              {(close) => <DismissProblemForm kind={kind} path={path} onClose={close} />}
             </DialogButton>
           ) : null}
         </Card>

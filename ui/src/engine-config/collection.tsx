@@ -55,7 +55,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
         <h2>{collection.label}</h2>
         {query.value?.mayWrite ? (
           <DialogButton label="Add" aria-label={`Add to ${collection.label}`} heading={collection.label} icon={Plus}>
-            {(close) => <ConfigEditor config={collection} path={folder} onClose={close} onSaved={query.reload} />}
+            {(close) => <ConfigEditor config={collection} path={folder} onClose={close} />}
           </DialogButton>
         ) : null}
       </div>
@@ -80,13 +80,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                       {value.mayWrite && collection.editable ? (
                         <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
                           {(close) => (
-                            <ConfigEditor
-                              config={collection}
-                              path={`${folder}/${name}`}
-                              name={name}
-                              onClose={close}
-                              onSaved={query.reload}
-                            />
+                            <ConfigEditor config={collection} path={`${folder}/${name}`} name={name} onClose={close} />
                           )}
                         </DialogButton>
                       ) : null}
@@ -98,7 +92,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                           details={
                             collection.settings.plugin_name ? <ConnectionUsers mount={mount} connection={name} /> : null
                           }
-                          action={() => remove(encodePath(`${folder}/${name}`)).then(query.reload)}
+                          action={() => remove(encodePath(`${folder}/${name}`))}
                         />
                       ) : null}
                     </ListItem>

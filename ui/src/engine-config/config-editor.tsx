@@ -40,11 +40,10 @@ interface Props {
   /** The item to edit. Undefined to create one; empty for the engine's own configuration. */
   name?: string;
   onClose: () => void;
-  onSaved?: () => void;
 }
 
 /** Renders the form that creates or edits an item or the engine's configuration. */
-export function ConfigEditor({ config, path, name, onClose, onSaved }: Props): JSX.Element {
+export function ConfigEditor({ config, path, name, onClose }: Props): JSX.Element {
   const [newName, setNewName] = useState("");
   const [response, setResponse] = useState<ApiResponse | null>(null);
   const isNew = name === undefined;
@@ -55,7 +54,6 @@ export function ConfigEditor({ config, path, name, onClose, onSaved }: Props): J
   );
   const send = async (data: Data): Promise<void> => {
     const result = await (isNew ? createItem(path, newName.trim(), data) : save(encodePath(path), data));
-    onSaved?.();
     if (Object.keys(result.data).length) return setResponse(result);
     showToast(`${name || newName.trim() || config.label} saved.`);
     onClose();

@@ -33,7 +33,7 @@ export function DisabledMountList(): JSX.Element | null {
               label={`Permanently delete ${mount.path}`}
               icon={Trash2}
               question={`Permanently delete all data in ${mount.path}? This cannot be undone.`}
-              action={() => remove(`sys/deletions/${mount.id}`).then(query.reload)}
+              action={() => remove(`sys/deletions/${mount.id}`)}
             />
           </ListItem>
         ))}

@@ -1,7 +1,7 @@
 // Makes the several API requests of a guide's step either all succeed or leave nothing behind.
 
 import { useRef } from "preact/hooks";
-import { ApiError, create, type Data, encodePath, get, hasStatus, post, remove } from "../api";
+import { ApiError, ApprovalRequiredError, create, type Data, encodePath, get, hasStatus, post, remove } from "../api";
 import { listMounts, sysMountPath } from "../engines/mounts";
 
 /** The attributes of a field for a name that is valid for roles, connections and mounts alike. */
@@ -46,7 +46,8 @@ export class Changes {
     } catch (error) {
       // After a network error or a 5xx response, the request may have taken effect, so its undo stays. A rejected
       // request changed nothing, and its undo could delete an object that someone else has just created.
-      if (error instanceof ApiError && error.status >= 400 && error.status < 500) this.undos.pop();
+      const isRejected = error instanceof ApiError && error.status >= 400 && error.status < 500;
+      if (isRejected || error instanceof ApprovalRequiredError) this.undos.pop();
       throw error;
     }
   }

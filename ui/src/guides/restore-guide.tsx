@@ -1,7 +1,7 @@
 import { Archive } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest, post } from "../api";
+import { ALL_WARNINGS, apiRequest, save } from "../api";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
 import { Card } from "../components/card";
@@ -15,6 +15,7 @@ import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SCHEDULED_RESTORE_PATH, SCHEDULED_SNAPSHOTS_PATH } from "../operations/paths";
 import { RestoreEffects } from "../operations/restore-effects";
+import { RestoreResult } from "../operations/restore-result";
 import { navigate } from "../router";
 
 const STEPS = [
@@ -36,31 +37,19 @@ interface StoredSnapshot {
 /** Guides the user through restoring one of the snapshots that the server's schedules have stored. */
 export function RestoreGuide(): JSX.Element {
   const [snapshot, setSnapshot] = useState<StoredSnapshot | null>(null);
-  const [restored, setRestored] = useState(false);
-  const leave = (): void => {
-    navigate("");
-    location.reload();
-  };
+  const [effects, setEffects] = useState<string[] | null>(null);
   return (
     <>
-      <Steps steps={STEPS} current={restored ? 2 : snapshot ? 1 : 0} />
+      <Steps steps={STEPS} current={effects ? 2 : snapshot ? 1 : 0} />
       {!snapshot ? (
         <SnapshotList onSelect={setSnapshot} />
-      ) : !restored ? (
+      ) : !effects ? (
         <Card title="Confirm the restore">
-          <ConfirmForm snapshot={snapshot} onBack={() => setSnapshot(null)} onRestored={() => setRestored(true)} />
+          <ConfirmForm snapshot={snapshot} onBack={() => setSnapshot(null)} onRestored={setEffects} />
         </Card>
       ) : (
         <Card title="Check your data">
-          <p role="status">
-            The server has been restored to the snapshot from {formatDateTime(snapshot.time)}. You may have to log in
-            again, using the password you had when the snapshot was taken.
-          </p>
-          <p>
-            Any access that was revoked after that time is valid again. Revoke those users, tokens and certificates once
-            more.
-          </p>
-          <Button label="Continue" kind="main" onClick={leave} />
+          <RestoreResult time={snapshot.time} effects={effects} onContinue={() => navigate("")} />
         </Card>
       )}
     </>
@@ -119,7 +108,7 @@ function SnapshotList({ onSelect }: { onSelect: (snapshot: StoredSnapshot) => vo
 interface ConfirmProps {
   snapshot: StoredSnapshot;
   onBack: () => void;
-  onRestored: () => void;
+  onRestored: (effects: string[]) => void;
 }
 
 function ConfirmForm({
@@ -129,8 +118,8 @@ function ConfirmForm({
 }: ConfirmProps): JSX.Element {
   const [allowIncomplete, setAllowIncomplete] = useState(false);
   const restore = async (): Promise<void> => {
-    await post(SCHEDULED_RESTORE_PATH, { schedule, file, allow_incomplete: allowIncomplete });
-    onRestored();
+    const body = { schedule, file, allow_incomplete: allowIncomplete };
+    onRestored((await save(SCHEDULED_RESTORE_PATH, body, ALL_WARNINGS)).warnings);
   };
   return (
     <Form

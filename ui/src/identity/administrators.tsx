@@ -24,10 +24,10 @@ async function fetchAdministrators(): Promise<Holder[]> {
 
 /**
  * Return a function that checks whether an entity is an administrator through its policies, its groups or one of its
- * accounts. It returns false while loading, and if the token may not find out. Changing `reloadKey` reloads it.
+ * accounts. It returns false while loading, and if the token may not find out.
  */
-export function useAdministratorCheck(reloadKey?: unknown): (entity: Entity) => boolean {
-  const holders = useQuery(fetchAdministrators, [], reloadKey).value ?? [];
+export function useAdministratorCheck(): (entity: Entity) => boolean {
+  const holders = useQuery(fetchAdministrators, []).value ?? [];
   const has = (kind: string, name: string): boolean =>
     holders.some((holder) => holder.kind === kind && holder.name.toLowerCase() === name.toLowerCase());
   return ({ name, aliases }) =>

@@ -20,11 +20,10 @@ const ALIAS_PATH = "identity/entity-alias";
 
 interface AliasesProps {
   entity: Entity;
-  onChanged: () => void;
 }
 
 /** Lists an entity's aliases, with actions to add or remove one. */
-export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
+export function AliasesCard({ entity }: AliasesProps): JSX.Element {
   const methodsQuery = useQuery(
     async () => (await listMounts("auth")).filter(({ type }) => !type.endsWith("token")),
     [],
@@ -38,7 +37,7 @@ export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
       actions={
         authMounts.length && may?.(ALIAS_PATH, "update") ? (
           <DialogButton label="Add alias" icon={Plus}>
-            {(close) => <NewAliasForm entity={entity} methods={authMounts} onChanged={onChanged} onClose={close} />}
+            {(close) => <NewAliasForm entity={entity} methods={authMounts} onClose={close} />}
           </DialogButton>
         ) : null
       }
@@ -53,7 +52,7 @@ export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
                   icon={Trash2}
                   question={`Remove the alias ${verbatim(describeAlias(alias))} from ${verbatim(entityDisplayName(entity))}? Its account can still log in, and then gets a new entity without this one's permissions.`}
                   details={<RevocationEffects event="alias_removed" entityId={entity.id} authType={alias.mount_type} />}
-                  action={() => remove(`${ALIAS_PATH}/id/${alias.id}`).then(onChanged)}
+                  action={() => remove(`${ALIAS_PATH}/id/${alias.id}`)}
                 />
               ) : null}
             </ListItem>
@@ -69,11 +68,10 @@ export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
 interface Props {
   entity: Entity;
   methods: Mount[];
-  onChanged: () => void;
   onClose: () => void;
 }
 
-function NewAliasForm({ entity, methods, onChanged, onClose }: Props): JSX.Element {
+function NewAliasForm({ entity, methods, onClose }: Props): JSX.Element {
   const [name, setName] = useState("");
   const [accessor, setAccessor] = useState(methods[0]?.accessor ?? "");
   const add = async (): Promise<void> => {
@@ -84,7 +82,6 @@ function NewAliasForm({ entity, methods, onChanged, onClose }: Props): JSX.Eleme
       },
     );
     onClose();
-    onChanged();
   };
   return (
     <Form action={add} submitLabel="Add" onCancel={onClose}>

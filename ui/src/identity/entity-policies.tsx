@@ -10,13 +10,12 @@ interface Props {
   path: string;
   entity: Entity;
   mayChange: boolean;
-  onChanged: () => void;
 }
 
 const toFields = ({ policies }: Entity): { policies: string[] } => ({ policies: policies ?? [] });
 
 /** Shows an entity's policies. If `mayChange`, lets the user edit them. */
-export function EntityPoliciesCard({ path, entity, mayChange, onChanged }: Props): JSX.Element {
+export function EntityPoliciesCard({ path, entity, mayChange }: Props): JSX.Element {
   const draft = useDraft(toFields(entity), {
     read: async () => toFields(await get<Entity>(path)),
     write: (changes) => post(path, changes),
@@ -25,7 +24,7 @@ export function EntityPoliciesCard({ path, entity, mayChange, onChanged }: Props
   return (
     <Card title="Permissions">
       {mayChange ? (
-        <SaveForm action={() => draft.save().then(onChanged)}>
+        <SaveForm action={draft.save}>
           <PolicyField
             {...draft.bind("policies")}
             hint="These policies apply to every login of this entity, in addition to the policies from the auth method."

@@ -1,5 +1,4 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { encodePath, get, listWithInfo, nullIfDenied, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
@@ -33,7 +32,6 @@ import { entityOperationPath } from "./users-api";
 /** Shows who a user is and what they can do, and then their logins and sessions. `path` is the entity ID. */
 export function EntityPage({ path: id }: { path: string }): JSX.Element {
   const path = `identity/entity/id/${id}`;
-  const [reloadCount, setReloadCount] = useState(0);
   const query = useQuery(async () => {
     const [entity, may, token] = await Promise.all([
       get<Entity>(encodePath(path)),
@@ -54,7 +52,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
   const loaded = query.value?.entity;
   const machine = query.value?.machine;
   const hasUserLogin = loaded?.aliases?.length && !isAppRoleEntity(loaded);
-  const isAdministrator = useAdministratorCheck(loaded);
+  const isAdministrator = useAdministratorCheck();
   return (
     <>
       <Breadcrumbs links={[machine ? [machineHref(machine), verbatim(machine.name)] : ["#/people", "Users"]]} />
@@ -66,7 +64,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               description={verbatim([entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", "))}
             >
               {isAdministrator(entity) ? <AdministratorBadge /> : null}
-              {hasUserLogin ? <EntityMfaBadge entityId={entity.id} reloadCount={reloadCount} /> : null}
+              {hasUserLogin ? <EntityMfaBadge entityId={entity.id} /> : null}
               {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
             </PageTitle>
             <p>
@@ -75,24 +73,15 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
             </p>
             {may(path, "update") ? (
               <>
-                {isAppRoleEntity(entity) ? null : (
-                  <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
-                )}
-                <GrantsCard path={encodePath(path)} onChanged={query.reload} />
+                {isAppRoleEntity(entity) ? null : <ProfileCard path={encodePath(path)} entity={entity} />}
+                <GrantsCard path={encodePath(path)} />
               </>
             ) : isSelf ? (
               // The default policy has a read-only rule for one's own entity, which has priority over a wildcard.
               <p class="quiet">Your policies do not let you edit your own profile. Ask another administrator.</p>
             ) : null}
-            {hasUserLogin ? (
-              <LoginsCard
-                entity={entity}
-                isSelf={isSelf}
-                reloadCount={reloadCount}
-                onSessionsRevoked={() => setReloadCount((count) => count + 1)}
-              />
-            ) : null}
-            <SessionsCard path={entityOperationPath(entity.id, "sessions")} reloadCount={reloadCount} />
+            {hasUserLogin ? <LoginsCard entity={entity} isSelf={isSelf} /> : null}
+            <SessionsCard path={entityOperationPath(entity.id, "sessions")} />
             <Collapsible label="Advanced" open={!entity.aliases?.length}>
               <DescriptionList
                 items={[
@@ -100,25 +89,15 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
                   ["Entity ID", verbatim(entity.id)],
                 ]}
               />
-              <AliasesCard entity={entity} onChanged={query.reload} />
-              <EntityPoliciesCard
-                path={encodePath(path)}
-                entity={entity}
-                mayChange={may(path, "update")}
-                onChanged={query.reload}
-              />
+              <AliasesCard entity={entity} />
+              <EntityPoliciesCard path={encodePath(path)} entity={entity} mayChange={may(path, "update")} />
             </Collapsible>
             {isSelf ? (
               <p class="quiet">This is your own account. Only another administrator can disable or delete it here.</p>
             ) : (
               <div class="buttons">
                 {may(path, "update") ? (
-                  <DisableButton
-                    path={encodePath(path)}
-                    entity={entity}
-                    machineName={machine?.name}
-                    onChanged={query.reload}
-                  />
+                  <DisableButton path={encodePath(path)} entity={entity} machineName={machine?.name} />
                 ) : null}
                 {!may(path, "delete") ? null : machine ? (
                   <RemoveMachineButton machine={machine} />
@@ -156,14 +135,12 @@ function DisableButton({
   path,
   entity,
   machineName,
-  onChanged,
 }: {
   path: string;
   entity: Entity;
   machineName?: string;
-  onChanged: () => void;
 }): JSX.Element {
-  const setDisabled = (disabled: boolean): Promise<void> => post(path, { disabled }).then(onChanged);
+  const setDisabled = (disabled: boolean): Promise<unknown> => post(path, { disabled });
   const name = verbatim(machineName ?? entityDisplayName(entity));
   return entity.disabled ? (
     <Button label="Enable" onClick={() => void setDisabled(false).catch(showErrorToast)} />

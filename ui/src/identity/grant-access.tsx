@@ -85,11 +85,10 @@ const holderOf = ({ kind, id }: GrantWithHolder): string => `identity/${kind}/id
 interface GrantListProps {
   grants: GrantWithHolder[];
   nameOf: (grant: GrantWithHolder) => string;
-  onChanged: () => void;
 }
 
 /** Lists grants with their holders, and buttons that remove them. */
-function GrantList({ grants, nameOf, onChanged }: GrantListProps): JSX.Element {
+function GrantList({ grants, nameOf }: GrantListProps): JSX.Element {
   return (
     <SearchableList items={grants} label="Search grants" textOf={(grant) => `${nameOf(grant)} ${grant.path}`}>
       {(matches) => (
@@ -103,7 +102,7 @@ function GrantList({ grants, nameOf, onChanged }: GrantListProps): JSX.Element {
               subtitle={`Has ${describeLevel(grant.level)} access to ${verbatim(grant.path)}`}
               href={routeHref(grant.kind, grant.id)}
             >
-              <RemoveGrantButton grant={grant} name={nameOf(grant)} onRemoved={onChanged} />
+              <RemoveGrantButton grant={grant} name={nameOf(grant)} />
             </ListItem>
           ))}
         </ul>
@@ -141,11 +140,7 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
             ) : null}
             <WarningList warnings={readers?.warnings ?? []} />
             {grants.length ? (
-              <GrantList
-                grants={grants}
-                nameOf={(grant) => nameOf(holderOf(grant)) ?? verbatim(grant.name)}
-                onChanged={query.reload}
-              />
+              <GrantList grants={grants} nameOf={(grant) => nameOf(holderOf(grant)) ?? verbatim(grant.name)} />
             ) : null}
             {holders.length ? (
               <Form action={allow} submitLabel="Grant access" onCancel={onClose}>

@@ -27,11 +27,10 @@ import {
 interface Props {
   /** The API path of the entity or group. */
   path: string;
-  onChanged: () => void;
 }
 
 /** Lists and edits the grants of an entity or group. */
-export function GrantsCard({ path, onChanged }: Props): JSX.Element | null {
+export function GrantsCard({ path }: Props): JSX.Element | null {
   const query = useQuery(async () => {
     const [mounts, grants] = await Promise.all([listKvMounts(), nullIfDenied(fetchHolderGrants(path))]);
     return grants && { kvs: mounts.map(toKvMount), grants: Object.entries(grants) };
@@ -46,17 +45,13 @@ export function GrantsCard({ path, onChanged }: Props): JSX.Element | null {
   if (!query.value) return null;
   const { kvs, grants } = query.value;
   if (!kvs.length && !grants.length) return null;
-  const handleDone = (): void => {
-    query.reload();
-    onChanged();
-  };
   return (
     <Card
       title="Access to secrets"
       actions={
         kvs.length ? (
           <DialogButton label="Add grant" icon={Plus}>
-            {(close) => <AddGrantForm path={path} kvs={kvs} onDone={handleDone} onClose={close} />}
+            {(close) => <AddGrantForm path={path} kvs={kvs} onClose={close} />}
           </DialogButton>
         ) : null
       }
@@ -71,7 +66,7 @@ export function GrantsCard({ path, onChanged }: Props): JSX.Element | null {
                   kvs={kvs}
                   path={grantPath}
                   level={level}
-                  onRemove={() => removeGrant(path, grantPath, level).then(handleDone)}
+                  onRemove={() => removeGrant(path, grantPath, level)}
                 />
               ))}
             </ul>
@@ -88,7 +83,7 @@ interface GrantRowProps {
   kvs: KvMount[];
   path: string;
   level: GrantLevel;
-  onRemove: () => Promise<void>;
+  onRemove: () => Promise<unknown>;
 }
 
 /** Renders a grant, with a button that removes it. */
@@ -114,15 +109,9 @@ function GrantRow({ kvs, path, level, onRemove }: GrantRowProps): JSX.Element {
 
 interface ChangeProps {
   path: string;
-  onDone: () => void;
 }
 
-function AddGrantForm({
-  path,
-  kvs,
-  onDone,
-  onClose,
-}: ChangeProps & { kvs: KvMount[]; onClose: () => void }): JSX.Element {
+function AddGrantForm({ path, kvs, onClose }: ChangeProps & { kvs: KvMount[]; onClose: () => void }): JSX.Element {
   const [draft, setDraft] = useState<GrantDraft>({ ...EMPTY_GRANT, level: "reader" });
   const preview = async (): Promise<string[]> => {
     const grant = await toGrant(draft, kvs);
@@ -132,7 +121,6 @@ function AddGrantForm({
     const grant = await toGrant(draft, kvs);
     if (grant) await setGrant(path, grant.path, grant.level);
     onClose();
-    onDone();
   };
   return (
     <Form action={save} submitLabel="Grant access" onCancel={onClose}>

@@ -14,7 +14,6 @@ interface Props {
   /** The entities that the user may list. */
   entities: Holder[];
   mayChange: boolean;
-  onChanged: () => void;
 }
 
 const toFields = (group: Group): { policies: string[]; member_entity_ids: string[] } => ({
@@ -23,7 +22,7 @@ const toFields = (group: Group): { policies: string[]; member_entity_ids: string
 });
 
 /** Shows a group's policies and members, and lets the user edit them if `mayChange`. */
-export function GroupMembersCard({ path, group, entities, mayChange, onChanged }: Props): JSX.Element {
+export function GroupMembersCard({ path, group, entities, mayChange }: Props): JSX.Element {
   const saved = toFields(group);
   const draft = useDraft(saved, {
     read: async () => toFields(await get<Group>(path)),
@@ -43,7 +42,7 @@ export function GroupMembersCard({ path, group, entities, mayChange, onChanged }
   }
   return (
     <Card title="Permissions and members">
-      <SaveForm action={() => draft.save().then(onChanged)}>
+      <SaveForm action={draft.save}>
         <PolicyField {...draft.bind("policies")} hint="These policies apply to all members of the group." />
         {group.type === "external" ? null : (
           <HolderChecklist

@@ -43,13 +43,12 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
                   : "All members inherit the group's policies."
               }
             />
-            {may(path, "update") ? <GrantsCard path={encodePath(path)} onChanged={query.reload} /> : null}
+            {may(path, "update") ? <GrantsCard path={encodePath(path)} /> : null}
             <GroupMembersCard
               path={encodePath(path)}
               group={group}
               entities={entities}
               mayChange={may(path, "update")}
-              onChanged={query.reload}
             />
             {may(path, "delete") ? (
               <ConfirmButton

@@ -15,23 +15,17 @@ import { isUserpassAlias, toUserpassAccount } from "./users-api";
 interface Props {
   entity: Entity;
   isSelf: boolean;
-  /** Change it when the invitation may have changed. */
-  reloadCount: number;
-  onSessionsRevoked: () => void;
 }
 
 const accountPath = (alias: Alias): string => userPath(toUserpassAccount(alias));
 
 /** Lists the ways in which a user logs in, with actions for a forgotten password and a lost phone. */
-export function LoginsCard({ entity, isSelf, reloadCount, onSessionsRevoked }: Props): JSX.Element {
+export function LoginsCard({ entity, isSelf }: Props): JSX.Element {
   const aliases = entity.aliases ?? [];
   const paths = aliases.filter(isUserpassAlias).map(accountPath);
   const may = useQuery(() => fetchCapabilities(...paths), [paths]).value;
   return (
-    <Card
-      title="Login"
-      actions={<LostPhoneButton entity={entity} isSelf={isSelf} onSessionsRevoked={onSessionsRevoked} />}
-    >
+    <Card title="Login" actions={<LostPhoneButton entity={entity} isSelf={isSelf} />}>
       <ul class="list wrapped">
         {aliases.map((alias) => (
           <ListItem
@@ -45,12 +39,12 @@ export function LoginsCard({ entity, isSelf, reloadCount, onSessionsRevoked }: P
                 Change password
               </a>
             ) : may?.(accountPath(alias), "update") ? (
-              <ResetPasswordButton entity={entity} alias={alias} onSessionsRevoked={onSessionsRevoked} />
+              <ResetPasswordButton entity={entity} alias={alias} />
             ) : null}
           </ListItem>
         ))}
       </ul>
-      {paths.length ? <PendingInvitation entityId={entity.id} reloadCount={reloadCount} /> : null}
+      {paths.length ? <PendingInvitation entityId={entity.id} /> : null}
     </Card>
   );
 }

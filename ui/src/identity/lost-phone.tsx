@@ -8,9 +8,9 @@ import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
 import { ErrorMessage } from "../components/error-message";
 import { Form } from "../components/form";
+import { useShownOnce } from "../components/shown-once";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
-import { useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { type Entity, entityDisplayName } from "./model";
@@ -22,7 +22,6 @@ import { entityOperationPath, type User } from "./users-api";
 interface Props {
   entity: Entity;
   isSelf: boolean;
-  onSessionsRevoked: () => void;
 }
 
 /** Renders a button that removes a user's authenticator and revokes their sessions, whatever their auth method. */
@@ -40,7 +39,7 @@ export function LostPhoneButton(props: Props): JSX.Element | null {
  * Confirms and performs the MFA reset. Then shows replacement keys if the user's logins require TOTP, and a new
  * invitation if the user has no password.
  */
-function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & { onClose: () => void }): JSX.Element {
+function LostPhoneForm({ entity, isSelf, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [keys, setKeys] = useState<TotpKey[]>([]);
   const [invited, setInvited] = useState<User | Error | null>(null);
   const name = verbatim(entityDisplayName(entity));
@@ -53,7 +52,6 @@ function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & {
     if (result.passkey_only)
       setInvited(await post<User>(entityOperationPath(entity.id, "reset-password")).catch((error: Error) => error));
     setKeys(result.new_keys);
-    onSessionsRevoked();
     if (result.passkey_only || result.new_keys.length) return;
     showToast(`${name} has been logged out, and their authenticator and passkeys have been removed.`);
     onClose();
@@ -103,7 +101,7 @@ function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & {
 }
 
 function ReplacementKeys({ name, keys, onClose }: { name: string; keys: TotpKey[]; onClose: () => void }): JSX.Element {
-  useUnsavedChangesWarning(true, "Close this dialog? The key will not be shown again.");
+  useShownOnce("Close this dialog? The key will not be shown again.");
   return (
     <>
       <p>

@@ -21,8 +21,8 @@ export function MfaBadge({ status }: { status?: MfaStatus | null }): JSX.Element
   return status.required ? <Badge kind="soon">2FA not set up</Badge> : <Badge>2FA off</Badge>;
 }
 
-export function EntityMfaBadge({ entityId, reloadCount }: { entityId: string; reloadCount: number }): JSX.Element {
-  return <MfaBadge status={useQuery(() => fetchMfaStatus(entityId), [entityId], reloadCount).value} />;
+export function EntityMfaBadge({ entityId }: { entityId: string }): JSX.Element {
+  return <MfaBadge status={useQuery(() => fetchMfaStatus(entityId), [entityId]).value} />;
 }
 
 /** List the auth mounts for which MFA is or can be required. Empty if the token may not change that. */
@@ -40,15 +40,13 @@ async function fetchMfaRequirements(): Promise<{ path: string; accessor: string;
 }
 
 /** Lets an administrator require two-factor authentication for an auth method. */
-export function RequireMfaCard({ onChanged }: { onChanged: () => void }): JSX.Element | null {
-  const { value: mounts, reload } = useQuery(fetchMfaRequirements, []);
+export function RequireMfaCard(): JSX.Element | null {
+  const { value: mounts } = useQuery(fetchMfaRequirements, []);
   const [error, setError] = useState<Error | null>(null);
   if (!mounts?.length) return null;
   const setRequired = async (accessor: string, required: boolean): Promise<void> => {
     setError(null);
     await post(REQUIRE_MFA_PATH, { mount_accessor: accessor, required }).catch(setError);
-    reload();
-    onChanged();
   };
   return (
     <Card title="Two-factor authentication">

@@ -3,9 +3,10 @@ import type { JSX } from "preact";
 import { remove } from "../api";
 import { Button } from "../components/button";
 import { copyToClipboard } from "../components/clipboard";
+import { useShownOnce } from "../components/shown-once";
 import { INVITATION_ROUTE, lookUpInvitation } from "../login/invitation";
 import { LoopbackWarning, usePublicOrigin } from "../origin";
-import { routeHref as place, useUnsavedChangesWarning } from "../router";
+import { routeHref as place } from "../router";
 import { session } from "../session";
 import { type LinkOperations, OneTimeLinkDetails } from "../share/link";
 import { verbatim } from "../translation";
@@ -47,10 +48,7 @@ export function NewCredentialsDisplay({
   const link = invitation && { token: invitation.token, expiresAt: Date.parse(invitation.expire_time) / 1000 };
   const origin = usePublicOrigin();
   const isLinkUnusable = Boolean(link && user.still_needed?.some(({ action }) => action === "enable"));
-  useUnsavedChangesWarning(
-    !isLinkUnusable,
-    `Close this dialog? The ${link ? "link" : "password"} will not be shown again.`,
-  );
+  useShownOnce(`Close this dialog? The ${link ? "link" : "password"} will not be shown again.`);
   const doneButton = <Button label="Done" onClick={onClose} />;
   if (isLinkUnusable) {
     return (

@@ -18,7 +18,7 @@ import { USERNAME_FIELD } from "./userpass";
 import { createUser } from "./users-api";
 
 /** Creates a userpass user with a profile and grants, and then shows the invitation link or password. */
-export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdded: () => void }): JSX.Element {
+export function NewUserDialog({ onClose }: { onClose: () => void }): JSX.Element {
   const [name, setName] = useState("");
   const [password, setPassword] = useState("");
   const [drafts, setDrafts] = useState<GrantDraft[]>([EMPTY_GRANT]);
@@ -36,7 +36,6 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
     }
     const user = await createUser({ name: name.trim(), password, grants, ...profile });
     setCredentials({ user, password });
-    onAdded();
   };
   if (credentials) {
     return (

@@ -6,8 +6,9 @@ import { copyToClipboard } from "../components/clipboard";
 import { Dialog } from "../components/dialog";
 import { saveTextAsFile } from "../components/download";
 import { Form } from "../components/form";
+import { useShownOnce } from "../components/shown-once";
 import { showToast } from "../components/toast";
-import { leaveDeletedObject, useUnsavedChangesWarning } from "../router";
+import { leaveDeletedObject } from "../router";
 import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { type Entity, entityDisplayName } from "./model";
@@ -127,7 +128,7 @@ export function RemovalButton({
 
 /** Shows what needs manual follow-up after a revocation. The server cannot produce this report again. */
 export function Report({ sections, onDone }: { sections: [string, string[]][]; onDone: () => void }): JSX.Element {
-  useUnsavedChangesWarning(true, "Close this report? It will not be shown again.");
+  useShownOnce("Close this report? It will not be shown again.");
   const text = sections.map(([heading, lines]) => [`${heading}:`, ...lines].join("\n")).join("\n\n");
   return (
     <>

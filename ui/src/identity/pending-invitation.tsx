@@ -7,20 +7,13 @@ import { formatDateTime } from "../format";
 import { entityOperationPath } from "./users-api";
 
 /** Shows a user's invitation while it can be accepted, with a button that revokes it. */
-export function PendingInvitation({
-  entityId,
-  reloadCount,
-}: {
-  entityId: string;
-  reloadCount: number;
-}): JSX.Element | null {
+export function PendingInvitation({ entityId }: { entityId: string }): JSX.Element | null {
   const path = entityOperationPath(entityId, "invitation");
   // During an upgrade, the active node may respond with 405.
-  const query = useQuery(() => nullOnStatus(get<{ expire_time: string }>(path), 403, 404, 405), [path], reloadCount);
+  const query = useQuery(() => nullOnStatus(get<{ expire_time: string }>(path), 403, 404, 405), [path]);
   const revoke = async (): Promise<void> => {
     await requireUnchanged(query.value, get<{ expire_time: string }>(path));
     await remove(path);
-    query.reload();
   };
   return query.value ? (
     <div class="offer">

@@ -64,7 +64,7 @@ export function PeoplePage(): JSX.Element {
       may,
     };
   }, []);
-  const twoFactor = useQuery(listMfaStatuses, [], query.value?.users);
+  const twoFactor = useQuery(listMfaStatuses, []);
   const isAdministrator = useAdministratorCheck();
   const close = (): void => setAdding("");
   const may = query.value?.may;
@@ -153,11 +153,11 @@ export function PeoplePage(): JSX.Element {
               </section>
             ) : null}
             <PasskeySettingsCard />
-            <RequireMfaCard onChanged={twoFactor.reload} />
+            <RequireMfaCard />
           </>
         )}
       </QueryResult>
-      {adding === "person" ? <NewUserDialog onClose={close} onAdded={query.reload} /> : null}
+      {adding === "person" ? <NewUserDialog onClose={close} /> : null}
       {adding === "entity" ? <NewIdentityDialog kind="entity" title="New entity" onClose={close} /> : null}
       {adding === "group" ? <NewIdentityDialog kind="group" title="New group" onClose={close} /> : null}
     </>

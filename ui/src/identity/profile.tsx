@@ -67,7 +67,6 @@ export function ProfileFields({ value, groups, onChange }: FieldsProps): JSX.Ele
 interface Props {
   path: string;
   entity: Entity;
-  onChanged: () => void;
 }
 
 async function setMembership(groupId: string, entityId: string, isMember: boolean): Promise<void> {
@@ -99,7 +98,7 @@ async function saveProfile(path: string, { fullName, email, groups }: Partial<Pr
 }
 
 /** Lets an administrator edit a user's full name, email address and groups. */
-export function ProfileCard({ path, entity, onChanged }: Props): JSX.Element {
+export function ProfileCard({ path, entity, onSaved }: Props & { onSaved?: () => void }): JSX.Element {
   const draft = useDraft(toProfile(entity), {
     read: async () => toProfile(await get<Entity>(path)),
     write: (changes) => saveProfile(path, changes),
@@ -113,8 +112,8 @@ export function ProfileCard({ path, entity, onChanged }: Props): JSX.Element {
     }, []).value ?? [];
   return (
     <Card title="Profile">
-      {isGeneratedEntityName(entity.name) ? <UsernameOffer path={path} entity={entity} onChanged={onChanged} /> : null}
-      <SaveForm action={() => draft.save().then(onChanged)}>
+      {isGeneratedEntityName(entity.name) ? <UsernameOffer path={path} entity={entity} /> : null}
+      <SaveForm action={() => draft.save().then(onSaved)}>
         <ProfileFields value={draft.values} groups={groups} onChange={draft.set} />
       </SaveForm>
     </Card>
@@ -122,12 +121,11 @@ export function ProfileCard({ path, entity, onChanged }: Props): JSX.Element {
 }
 
 /** Offers to replace an entity's generated name. It is never done automatically: applications may rely on the name. */
-function UsernameOffer({ path, entity, onChanged }: Props): JSX.Element {
+function UsernameOffer({ path, entity }: Props): JSX.Element {
   const [username, setUsername] = useState(entityDisplayName(entity));
   const rename = async (close: () => void): Promise<void> => {
     await post(path, { name: username.trim() });
     close();
-    onChanged();
   };
   return (
     <div class="offer">

@@ -10,11 +10,10 @@ interface Props {
   grant: GrantWithHolder;
   /** The name of its holder. */
   name: string;
-  onRemoved: () => void;
 }
 
 /** Renders a button that removes a grant after a confirmation, since it may cover more than the page shows. */
-export function RemoveGrantButton({ grant: { kind, id, path, level }, name, onRemoved }: Props): JSX.Element {
+export function RemoveGrantButton({ grant: { kind, id, path, level }, name }: Props): JSX.Element {
   const holder = `identity/${kind}/id/${id}`;
   return (
     <DialogButton
@@ -28,7 +27,7 @@ export function RemoveGrantButton({ grant: { kind, id, path, level }, name, onRe
         <Form
           submitLabel="Remove access"
           danger
-          action={() => removeGrant(holder, path, level).then(close).then(onRemoved)}
+          action={() => removeGrant(holder, path, level).then(close)}
           onCancel={close}
         >
           <p>

@@ -33,7 +33,6 @@ export function InitialPasswordField({
 interface Props {
   entity: Entity;
   alias: Alias;
-  onSessionsRevoked: () => void;
 }
 
 /** Renders a button that resets a user's password and revokes their sessions. */
@@ -45,12 +44,7 @@ export function ResetPasswordButton(props: Props): JSX.Element {
   );
 }
 
-function ResetPasswordForm({
-  entity,
-  alias,
-  onSessionsRevoked,
-  onClose,
-}: Props & { onClose: () => void }): JSX.Element {
+function ResetPasswordForm({ entity, alias, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [password, setPassword] = useState("");
   const [credentials, setCredentials] = useState<NewCredentials | null>(null);
   const [removePasskeys, setRemovePasskeys] = useState(false);
@@ -58,7 +52,6 @@ function ResetPasswordForm({
   const passkeys = status?.enabled ? status.existing_passkeys : undefined;
   const reset = async (): Promise<void> => {
     setCredentials({ password, user: await resetPassword(entity, alias, password, removePasskeys) });
-    onSessionsRevoked();
   };
   if (credentials) {
     // A caller who may not read the MFA status learns about the passkeys only from the response.

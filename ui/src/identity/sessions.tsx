@@ -36,20 +36,17 @@ function describeTimes({ issue_time, expire_time }: Session): string {
 interface Props {
   /** The API path of the sessions. */
   path: string;
-  /** Change it to reload the list. */
-  reloadCount?: number;
 }
 
 /** Lists a user's active sessions, with buttons to revoke them. Renders nothing if the token may not read them. */
-export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
+export function SessionsCard({ path }: Props): JSX.Element | null {
   const query = useQuery(
     // The status is 400 for a token without an entity.
     () => nullOnStatus(get<{ sessions: Session[]; total: number; webhooks?: string[] }>(path), 400, 403),
     [path],
-    reloadCount,
   );
   if (query.value === null) return null;
-  const revoke = (selector: Data): void => void save(`${path}/revoke`, selector).then(query.reload, showErrorToast);
+  const revoke = (selector: Data): void => void save(`${path}/revoke`, selector).catch(showErrorToast);
   const sessions = query.value?.sessions ?? [];
   const webhooks = query.value?.webhooks ?? [];
   const otherCount = sessions.filter(({ current }) => !current).length;

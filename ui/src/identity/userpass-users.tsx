@@ -43,7 +43,7 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
         <h2>Users</h2>
         {users.value?.mayWrite ? (
           <DialogButton label="Add user" icon={UserPlus}>
-            {(close) => <NewUserForm mount={mount} onClose={close} onSaved={users.reload} />}
+            {(close) => <NewUserForm mount={mount} onClose={close} />}
           </DialogButton>
         ) : null}
       </div>
@@ -54,7 +54,7 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
               {(matches) => (
                 <ul class="list">
                   {matches.map((name) => (
-                    <UserRow key={name} mount={mount} name={name} {...permissions} onDeleted={users.reload} />
+                    <UserRow key={name} mount={mount} name={name} {...permissions} />
                   ))}
                 </ul>
               )}
@@ -73,23 +73,21 @@ interface RowProps {
   name: string;
   mayWrite: boolean;
   mayDelete: boolean;
-  onDeleted: () => void;
 }
 
-function UserRow({ mount, name, mayWrite, mayDelete, onDeleted }: RowProps): JSX.Element {
+function UserRow({ mount, name, mayWrite, mayDelete }: RowProps): JSX.Element {
   const path = userApiPath(mount, name);
-  const { value: policies, reload } = useQuery(() => fetchPolicies(path), [path]);
+  const { value: policies } = useQuery(() => fetchPolicies(path), [path]);
   const deleteUser = async (): Promise<void> => {
     if (policies) await requireUnchanged<string[] | null>(policies, fetchPolicies(path));
     await remove(path);
-    onDeleted();
   };
   const subtitle = policies === undefined ? "…" : describePolicies(policies);
   return (
     <ListItem name={name} subtitle={subtitle}>
       {mayWrite && policies !== undefined ? (
         <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
-          {(close) => <EditUserForm path={path} policies={policies} onClose={close} onSaved={reload} />}
+          {(close) => <EditUserForm path={path} policies={policies} onClose={close} />}
         </DialogButton>
       ) : null}
       {mayDelete ? (
@@ -107,12 +105,11 @@ function UserRow({ mount, name, mayWrite, mayDelete, onDeleted }: RowProps): JSX
 
 interface FormProps {
   onClose: () => void;
-  onSaved: () => void;
 }
 
 const PASSWORD_FIELD = { label: "New password", type: "password", autocomplete: "new-password" } as const;
 
-function NewUserForm({ mount, onClose, onSaved }: FormProps & { mount: string }): JSX.Element {
+function NewUserForm({ mount, onClose }: FormProps & { mount: string }): JSX.Element {
   const [name, setName] = useState("");
   const [password, setPassword] = useState("");
   const [policies, setPolicies] = useState<string[]>([]);
@@ -122,7 +119,6 @@ function NewUserForm({ mount, onClose, onSaved }: FormProps & { mount: string })
       throw hasStatus(error, 412) ? new Error(`A user named ${verbatim(name.trim())} already exists.`) : error;
     });
     onClose();
-    onSaved();
   };
   return (
     <Form action={add} submitLabel="Save" onCancel={onClose}>
@@ -146,7 +142,6 @@ function EditUserForm({
   path,
   policies,
   onClose,
-  onSaved,
 }: FormProps & { path: string; policies: string[] | null }): JSX.Element {
   const draft = useDraft(toFields(policies), {
     read: async () => toFields(await fetchPolicies(path)),
@@ -154,7 +149,7 @@ function EditUserForm({
     sets: ["token_policies"],
   });
   return (
-    <Form action={() => draft.save().then(onClose).then(onSaved)} submitLabel="Save" onCancel={onClose}>
+    <Form action={() => draft.save().then(onClose)} submitLabel="Save" onCancel={onClose}>
       <Field {...PASSWORD_FIELD} hint="Leave empty to keep the current password." {...draft.bind("password")} />
       <PolicyField
         {...draft.bind("token_policies")}

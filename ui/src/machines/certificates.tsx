@@ -19,11 +19,10 @@ import { certificateNamePath, fetchMachine, type Machine } from "./machines-api"
 
 interface Props {
   machine: Machine;
-  onChanged: () => void;
 }
 
 /** Lists the DNS names for which a machine can get TLS certificates. */
-export function CertificatesCard({ machine, onChanged }: Props): JSX.Element {
+export function CertificatesCard({ machine }: Props): JSX.Element {
   const names = Object.keys(machine.certificates);
   const [firstName] = names;
   const may = useQuery(
@@ -36,7 +35,6 @@ export function CertificatesCard({ machine, onChanged }: Props): JSX.Element {
       fetchMachine(machine).then(({ certificates }) => certificates),
     );
     await remove(certificateNamePath(name));
-    onChanged();
   };
   return (
     <Card title="TLS certificates">
@@ -58,7 +56,7 @@ export function CertificatesCard({ machine, onChanged }: Props): JSX.Element {
       />
       <div class="buttons">
         <DialogButton label="Add DNS name" icon={Plus}>
-          {(close) => <NameForm machine={machine} onChanged={onChanged} onClose={close} />}
+          {(close) => <NameForm machine={machine} onClose={close} />}
         </DialogButton>
       </div>
       {firstName ? (
@@ -75,7 +73,7 @@ export function CertificatesCard({ machine, onChanged }: Props): JSX.Element {
   );
 }
 
-function NameForm({ machine, onChanged, onClose }: Props & { onClose: () => void }): JSX.Element {
+function NameForm({ machine, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [name, setName] = useState("");
   const [pkiMount, setPkiMount] = useState("");
   const add = async (): Promise<void> => {
@@ -84,7 +82,6 @@ function NameForm({ machine, onChanged, onClose }: Props & { onClose: () => void
       mount: machine.mount.replace(/\/$/, ""),
       ...(pkiMount.trim() ? { pki_mount: pkiMount.trim() } : {}),
     });
-    onChanged();
     onClose();
   };
   return (

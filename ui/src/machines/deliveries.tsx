@@ -90,19 +90,12 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
   );
 }
 
-/**
- * Lists the projects that use a secret, if there are any. The list reloads when `version` changes, and then until every
- * project is current.
- */
-export function SecretDeliveries({ path, version }: { path: string; version: number }): JSX.Element | null {
-  const query = useQuery(
-    async () => {
-      const may = await fetchCapabilities(MACHINES_PATH);
-      return may(MACHINES_PATH, "read") ? ((await nullIfDenied(listMachines({ secret: path })))?.machines ?? []) : [];
-    },
-    [path],
-    version,
-  );
+/** Lists the projects that use a secret, if there are any. The list reloads until every project is current. */
+export function SecretDeliveries({ path }: { path: string }): JSX.Element | null {
+  const query = useQuery(async () => {
+    const may = await fetchCapabilities(MACHINES_PATH);
+    return may(MACHINES_PATH, "read") ? ((await nullIfDenied(listMachines({ secret: path })))?.machines ?? []) : [];
+  }, [path]);
   const rows = (query.value ?? []).flatMap((machine) =>
     machine.hosts.flatMap((host) =>
       host.projects.flatMap(({ name, status, failure, secrets: { [path]: delivery } }) =>

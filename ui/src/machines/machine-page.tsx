@@ -13,11 +13,12 @@ import { Form } from "../components/form";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { RelativeTime } from "../components/relative-time";
+import { useShownOnce } from "../components/shown-once";
 import { useQuery } from "../components/use-query";
 import { GrantsCard } from "../identity/grants";
 import { Report, reportSections } from "../identity/offboard";
 import { RevocationEffects } from "../identity/revocation-effects";
-import { routeHref, useUnsavedChangesWarning } from "../router";
+import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { CertificatesCard } from "./certificates";
 import { JoinCommands, SyncCommands } from "./commands";
@@ -54,7 +55,7 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
               {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
               {may(codePath, "update") && !machine.service_account ? (
                 <DialogButton label="New join code" icon={KeyRound}>
-                  {(close) => <NewCodeForm machine={machine} onCreated={query.reload} onClose={close} />}
+                  {(close) => <NewCodeForm machine={machine} onClose={close} />}
                 </DialogButton>
               ) : null}
             </PageTitle>
@@ -78,7 +79,7 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
               <Card title="Notifications">
                 <Form
                   submitLabel={machine.notify ? "Turn notifications off" : "Turn notifications on"}
-                  action={() => setNotifications(machine, !machine.notify).then(query.reload)}
+                  action={() => setNotifications(machine, !machine.notify)}
                 >
                   <p>
                     {machine.notify
@@ -88,12 +89,8 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
                 </Form>
               </Card>
             ) : null}
-            {machine.entity_id ? (
-              <GrantsCard path={`identity/entity/id/${machine.entity_id}`} onChanged={query.reload} />
-            ) : null}
-            {machine.entity_id && !machine.service_account ? (
-              <CertificatesCard machine={machine} onChanged={query.reload} />
-            ) : null}
+            {machine.entity_id ? <GrantsCard path={`identity/entity/id/${machine.entity_id}`} /> : null}
+            {machine.entity_id && !machine.service_account ? <CertificatesCard machine={machine} /> : null}
             {machine.service_account ? (
               <Card title="Connect the service account">
                 <ManifestsForm machine={machine} />
@@ -118,21 +115,12 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
   );
 }
 
-function NewCodeForm({
-  machine,
-  onCreated,
-  onClose,
-}: {
-  machine: Machine;
-  onCreated: () => void;
-  onClose: () => void;
-}): JSX.Element {
+function NewCodeForm({ machine, onClose }: { machine: Machine; onClose: () => void }): JSX.Element {
   const [revoke, setRevoke] = useState(false);
   const [code, setCode] = useState<NewCodeResponse | null>(null);
-  useUnsavedChangesWarning(Boolean(code), "Close this dialog? The join code will not be shown again.");
+  useShownOnce("Close this dialog? The join code will not be shown again.", { isShown: Boolean(code) });
   const create = async (): Promise<void> => {
     setCode(await createJoinCode(machine, revoke));
-    onCreated();
   };
   const sections = code ? reportSections(code.data, code.warnings, "it") : [];
   return code ? (

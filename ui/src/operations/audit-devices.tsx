@@ -16,7 +16,6 @@ export interface AuditDevice {
 interface Props {
   devices: [string, AuditDevice][];
   mayChange: boolean;
-  onChanged: () => void;
 
   addButton: JSX.Element;
 }
@@ -26,14 +25,13 @@ const deviceTarget = ({ options }: AuditDevice): ComponentChildren =>
   options.file_path ?? options.address ?? options.uri ?? options.tag;
 
 /** Lists the audit devices, with buttons to add and disable them. */
-export function AuditDevicesCard({ devices, mayChange, onChanged, addButton }: Props): JSX.Element {
+export function AuditDevicesCard({ devices, mayChange, addButton }: Props): JSX.Element {
   const disable = async (path: string, device: AuditDevice): Promise<void> => {
     await requireUnchanged(
       device,
       get<Record<string, AuditDevice>>(AUDIT_DEVICES_PATH).then((all) => all[path]),
     );
     await remove(`${AUDIT_DEVICES_PATH}/${encodePath(path.replace(/\/$/, ""))}`);
-    onChanged();
   };
   return (
     <Card title="Audit devices" actions={mayChange ? addButton : null}>

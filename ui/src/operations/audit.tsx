@@ -30,10 +30,7 @@ export function AuditPage(): JSX.Element {
         <NewAuditDeviceForm
           takenPaths={query.value?.devices.map(([path]) => path) ?? []}
           onClose={close}
-          onCreated={() => {
-            close();
-            query.reload();
-          }}
+          onCreated={close}
         />
       )}
     </DialogButton>
@@ -59,12 +56,7 @@ export function AuditPage(): JSX.Element {
             <>
               {maySearch && (searchable || !mayList) ? <AuditRequestsCard /> : null}
               {mayList ? (
-                <AuditDevicesCard
-                  devices={devices}
-                  mayChange={mayChange}
-                  onChanged={query.reload}
-                  addButton={renderAddButton()}
-                />
+                <AuditDevicesCard devices={devices} mayChange={mayChange} addButton={renderAddButton()} />
               ) : (
                 <p class="quiet">You do not have permission to list the audit devices.</p>
               )}

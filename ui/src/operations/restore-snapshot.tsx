@@ -2,13 +2,12 @@ import { RotateCcw } from "lucide-preact";
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
 import { uploadFile } from "../api";
-import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
-import { WarningList } from "../components/warning-list";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SNAPSHOT_PATH } from "./paths";
 import { RestoreEffects } from "./restore-effects";
+import { RestoreResult } from "./restore-result";
 import { readSnapshotTime } from "./snapshot-time";
 
 interface SnapshotFile {
@@ -33,25 +32,7 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
   const id = useId();
   const handleFile = async (file: File | undefined): Promise<void> =>
     setSnapshot(file ? { file, time: await readSnapshotTime(file) } : null);
-  const stateDescription = snapshot?.time ? `the snapshot from ${formatDateTime(snapshot.time)}` : "the snapshot";
-  if (effects) {
-    return (
-      <>
-        <p role="status">
-          The server has been restored to {stateDescription}. You may have to log in again, using the password you had
-          when the snapshot was taken.
-        </p>
-        <p>
-          Any access that was revoked after that time is valid again. Revoke those users, tokens and certificates once
-          more.
-        </p>
-        <WarningList warnings={effects} />
-        <div class="buttons">
-          <Button label="Continue" kind="main" onClick={() => location.reload()} />
-        </div>
-      </>
-    );
-  }
+  if (effects) return <RestoreResult time={snapshot?.time ?? null} effects={effects} />;
   const restore = async (): Promise<void> => {
     if (snapshot) setEffects(await uploadFile(SNAPSHOT_PATH, snapshot.file));
   };

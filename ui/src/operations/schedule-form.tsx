@@ -55,18 +55,11 @@ interface Props {
   suggestedName?: string;
   /** A directory that the server is known to use. The browser cannot tell where else the server may write. */
   suggestedDirectory?: string;
-  onSaved: () => void;
   onClose: () => void;
 }
 
 /** Renders the form that creates or edits a snapshot schedule for a local directory or an S3 bucket. */
-export function ScheduleForm({
-  schedule,
-  suggestedName = "",
-  suggestedDirectory,
-  onSaved,
-  onClose,
-}: Props): JSX.Element {
+export function ScheduleForm({ schedule, suggestedName = "", suggestedDirectory, onClose }: Props): JSX.Element {
   const [name, setName] = useState(suggestedName);
   // The type never changes, and keeps the request from being empty, which would take a snapshot.
   const update = (changes: Record<string, string>): Promise<void> =>
@@ -87,7 +80,6 @@ export function ScheduleForm({
     else if (draft.isDirty) await draft.save();
     else await update({}); // repeats a snapshot that has failed
     onClose();
-    onSaved();
   };
   const intervals = {
     ...(schedule && { [schedule.interval]: `every ${formatDuration(schedule.interval)}` }),

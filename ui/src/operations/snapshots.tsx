@@ -1,6 +1,6 @@
 import { Archive, CalendarClock, Camera, Download, Pencil, Plus, RotateCcw, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
-import { useRef, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { downloadFile, get } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
@@ -25,6 +25,7 @@ import { SCHEDULED_RESTORE_PATH, SNAPSHOT_CONFIG_PATH, SNAPSHOT_PATH } from "./p
 import { RestoreSnapshotButton } from "./restore-snapshot";
 import { deleteSchedule, listSchedules, type Schedule, takeSnapshotNow } from "./schedule";
 import { ScheduleForm } from "./schedule-form";
+import { UndoSnapshotsCard } from "./undo-snapshots";
 
 const POLL_INTERVAL_SECONDS = 5;
 
@@ -46,15 +47,11 @@ export function SnapshotsPage(): JSX.Element {
     };
   }, []);
   usePolling(query.reload, POLL_INTERVAL_SECONDS);
-  // Polls fail while a restore is running, which must not close its dialog.
-  const canRestore = useRef(false);
-  if (query.value) canRestore.current = query.value.mayRestore && query.value.supported;
   const addButton = (
     <DialogButton label="New schedule" icon={Plus}>
       {(close) => (
         <ScheduleForm
           onClose={close}
-          onSaved={query.reload}
           suggestedName={query.value?.schedules.length ? "" : "daily"}
           suggestedDirectory={query.value?.schedules.find(({ storage_type }) => storage_type === "local")?.path_prefix}
         />
@@ -64,7 +61,7 @@ export function SnapshotsPage(): JSX.Element {
   return (
     <>
       <PageTitle text="Snapshots" description="A snapshot is an encrypted backup of all data on this server.">
-        {canRestore.current ? <RestoreSnapshotButton /> : null}
+        {query.value?.mayRestore && query.value.supported ? <RestoreSnapshotButton /> : null}
         {query.value?.mayDownload && query.value.supported ? <DownloadSnapshotButton /> : null}
       </PageTitle>
       <QueryResult query={query}>
@@ -78,7 +75,7 @@ export function SnapshotsPage(): JSX.Element {
           ) : schedules.length ? (
             <>
               {schedules.map((schedule) => (
-                <ScheduleCard key={schedule.name} schedule={schedule} onChanged={query.reload} />
+                <ScheduleCard key={schedule.name} schedule={schedule} />
               ))}
               <div class="buttons">
                 {addButton}
@@ -103,6 +100,7 @@ export function SnapshotsPage(): JSX.Element {
           )
         }
       </QueryResult>
+      <UndoSnapshotsCard />
       <p class="quiet">
         You need the unseal keys to restore a snapshot. Keep them for as long as you keep the snapshots, but in a
         different place.
@@ -134,16 +132,8 @@ function DownloadSnapshotButton(): JSX.Element {
   );
 }
 
-function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: () => void }): JSX.Element {
+function ScheduleCard({ schedule }: { schedule: Schedule }): JSX.Element {
   const { name, interval, retain } = schedule;
-  const takeSnapshot = async (): Promise<void> => {
-    await takeSnapshotNow(name);
-    onChanged();
-  };
-  const handleDelete = async (): Promise<void> => {
-    await deleteSchedule(schedule);
-    onChanged();
-  };
   return (
     <Card
       title={name}
@@ -151,13 +141,13 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
       actions={
         <>
           <DialogButton label={`Edit ${name}`} icon={Pencil} iconOnly kind="bare">
-            {(close) => <ScheduleForm schedule={schedule} onClose={close} onSaved={onChanged} />}
+            {(close) => <ScheduleForm schedule={schedule} onClose={close} />}
           </DialogButton>
           <ConfirmButton
             label="Delete schedule"
             icon={Trash2}
             question={`Delete the schedule ${name}? Existing snapshots are kept.`}
-            action={handleDelete}
+            action={() => deleteSchedule(schedule)}
           />
         </>
       }
@@ -188,7 +178,7 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
         label="Take snapshot now"
         icon={Camera}
         disabled={Boolean(schedule.snapshot_start)}
-        onClick={() => void takeSnapshot().catch(showErrorToast)}
+        onClick={() => void takeSnapshotNow(name).catch(showErrorToast)}
       />
     </Card>
   );

@@ -18,18 +18,10 @@ import { ProofForm } from "./proof-form";
 import { mayConfigurePasskeys, PasskeySetup } from "./setup";
 import { createPasskey, type CreationOptions } from "./webauthn";
 
-interface Props {
-  /** Change it to reload the card. */
-  reloadCount: number;
-  /** Called after a change. It must change `reloadCount`. */
-  onChanged: () => void;
-}
-
 /** Lists the user's passkeys, with buttons to add and remove them, or explains why passkeys are unavailable. */
-export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element | null {
+export function OwnPasskeysCard(): JSX.Element | null {
   const [own, status, isAdministrator] =
-    useQuery(() => Promise.all([fetchOwnPasskeys(), fetchPasskeyStatus(), mayConfigurePasskeys()]), [], reloadCount)
-      .value ?? [];
+    useQuery(() => Promise.all([fetchOwnPasskeys(), fetchPasskeyStatus(), mayConfigurePasskeys()]), []).value ?? [];
   const [codes, setCodes] = useState<string[] | null>(null);
   const [removeOthers, setRemoveOthers] = useState(false);
   if (!own || !status) return null;
@@ -50,13 +42,12 @@ export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element 
         })
       ).recovery_codes,
     );
-    onChanged();
   };
   const mayRequire = !own.passkey_only && !own.code_required && own.passkeys.some(({ usable }) => usable);
   return (
     <Card title="Passkeys">
       {status.enabled || !isAdministrator ? <p>{reason || purpose}</p> : null}
-      {isAdministrator ? <PasskeySetup status={status} onChanged={onChanged} /> : null}
+      {isAdministrator ? <PasskeySetup status={status} /> : null}
       {own.passkeys.length ? (
         <ul class="list wrapped">
           {own.passkeys.map((passkey) => (
@@ -64,7 +55,7 @@ export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element 
               {passkey.passwordless ? null : <Badge>{passkey.usable ? "second factor only" : "not usable"}</Badge>}
               {own.unavailable_reason ? null : (
                 <DialogButton label="Remove" heading={`Remove ${passkey.name}`}>
-                  {(close) => <RemovePasskey own={own} passkey={passkey} onChanged={onChanged} onClose={close} />}
+                  {(close) => <RemovePasskey own={own} passkey={passkey} onClose={close} />}
                 </DialogButton>
               )}
             </ListItem>
@@ -76,7 +67,7 @@ export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element 
       ) : reason ? null : (
         <div class="buttons">
           <DialogButton label="Add passkey" icon={Plus}>
-            {(close) => <AddPasskey own={own} onChanged={onChanged} onClose={close} />}
+            {(close) => <AddPasskey own={own} onClose={close} />}
           </DialogButton>
           {mayRequire ? (
             <DialogButton label="Use as second factor">
@@ -106,12 +97,11 @@ export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element 
 
 interface DialogProps {
   own: OwnPasskeys;
-  onChanged: () => void;
   onClose: () => void;
 }
 
 /** Adds a passkey in two steps, because Safari shows only one passkey prompt for each click. */
-export function AddPasskey({ own, onChanged, onClose }: DialogProps): JSX.Element {
+export function AddPasskey({ own, onAdded, onClose }: DialogProps & { onAdded?: () => void }): JSX.Element {
   const [options, setOptions] = useState<CreationOptions | null>(null);
   if (!options) {
     const prepare = async (proof: Data): Promise<void> =>
@@ -126,7 +116,7 @@ export function AddPasskey({ own, onChanged, onClose }: DialogProps): JSX.Elemen
     await post(`${OWN_PASSKEYS_PATH}/add`, { name: fields.get("name"), credential: await createPasskey(options) });
     showToast("The passkey has been added.");
     onClose();
-    onChanged();
+    onAdded?.();
   };
   return (
     <Form action={add} submitLabel="Create passkey" onCancel={onClose}>
@@ -135,12 +125,11 @@ export function AddPasskey({ own, onChanged, onClose }: DialogProps): JSX.Elemen
   );
 }
 
-function RemovePasskey({ own, passkey, onChanged, onClose }: DialogProps & { passkey: Passkey }): JSX.Element {
+function RemovePasskey({ own, passkey, onClose }: DialogProps & { passkey: Passkey }): JSX.Element {
   const removePasskey = async (proof: Data): Promise<void> => {
     await post(`${OWN_PASSKEYS_PATH}/remove`, { ...proof, id: passkey.id });
     showToast("The passkey has been removed.");
     onClose();
-    onChanged();
   };
   const isLast = passkey.passwordless && own.passkeys.filter(({ passwordless }) => passwordless).length === 1;
   return (

@@ -23,28 +23,23 @@ const fetchSettings = async (): Promise<Settings> => ({
 
 /** Lets an administrator turn passkeys on, and choose the addresses at which they work. */
 export function PasskeySettingsCard(): JSX.Element | null {
-  const { value, reload } = useQuery(async () => ((await mayConfigurePasskeys()) ? fetchSettings() : null), []);
+  const { value } = useQuery(async () => ((await mayConfigurePasskeys()) ? fetchSettings() : null), []);
   if (!value) return null;
   const { enabled, origins, config } = value;
   return (
     <Card title="Passkeys">
       {enabled ? <p>Users can log in with a passkey at {origins.join(" and ")}.</p> : null}
-      <PasskeySetup status={value} onChanged={reload} />
+      <PasskeySetup status={value} />
       <div class="buttons">
         {enabled ? (
           <DialogButton label="Change passkey addresses">
-            {(close) => <AddressesForm settings={value} onSaved={reload} onClose={close} />}
+            {(close) => <AddressesForm settings={value} onClose={close} />}
           </DialogButton>
         ) : null}
         {config ? (
           <DialogButton label="Turn off passkeys">
             {(close) => (
-              <Form
-                action={() => remove(CONFIG_PATH).then(close).then(reload)}
-                submitLabel="Turn off"
-                danger
-                onCancel={close}
-              >
+              <Form action={() => remove(CONFIG_PATH).then(close)} submitLabel="Turn off" danger onCancel={close}>
                 <LockedOutUsers />
               </Form>
             )}
@@ -60,8 +55,8 @@ const toFields = ({ origins, config }: Settings): { origins: string; domain: str
   domain: config?.rp_id ?? "",
 });
 
-function AddressesForm(props: { settings: Settings; onSaved: () => void; onClose: () => void }): JSX.Element {
-  const { settings, onSaved, onClose } = props;
+function AddressesForm(props: { settings: Settings; onClose: () => void }): JSX.Element {
+  const { settings, onClose } = props;
   const draft = useDraft(toFields(settings), {
     read: async () => toFields(await fetchSettings()),
     write: (changes, merged) => {
@@ -73,7 +68,6 @@ function AddressesForm(props: { settings: Settings; onSaved: () => void; onClose
   const save = async (): Promise<void> => {
     await draft.save();
     showToast("The passkey addresses have been saved.");
-    onSaved();
     onClose();
   };
   return (

@@ -31,13 +31,7 @@ async function fetchServerOrigin(): Promise<string> {
 }
 
 /** Renders what an administrator still has to do until passkeys work, also for logins to applications. */
-export function PasskeySetup({
-  status,
-  onChanged,
-}: {
-  status: PasskeyStatus;
-  onChanged: () => void;
-}): JSX.Element | null {
+export function PasskeySetup({ status }: { status: PasskeyStatus }): JSX.Element | null {
   const serverOrigin = useQuery(fetchServerOrigin, []).value;
   if (!serverOrigin) return null;
   const steps = (label: string, address: string): JSX.Element => (
@@ -73,7 +67,6 @@ export function PasskeySetup({
     const followsAddress = address && new URL(address).origin === location.origin;
     await post(CONFIG_PATH, { origins: followsAddress ? [] : [location.origin] });
     showToast("Passkeys are on. Users can add them on their account page.");
-    onChanged();
   };
   return (
     <>

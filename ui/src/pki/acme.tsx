@@ -29,32 +29,27 @@ interface AcmeConfig {
 const ROLE_POLICY_PREFIX = "role:";
 
 /** Shows a PKI mount's ACME status and directory URL, with controls to enable or disable ACME. */
-export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion: number }): JSX.Element | null {
+export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
   const [configPath, clusterPath] = [`${mount}config/acme`, `${mount}config/cluster`];
-  const query = useQuery(
-    async () => {
-      const [config, clusterConfig, roles, may] = await Promise.all([
-        nullIfDenied(apiRequest<AcmeConfig>("GET", encodePath(configPath))),
-        nullIfDenied(get<{ path?: string; default_path?: string }>(encodePath(clusterPath))),
-        nullIfDenied(listKeys(`${encodePath(mount)}roles`)),
-        fetchCapabilities(configPath, clusterPath),
-      ]);
-      // Null if it is unknown, so that enabling ACME never replaces a path that the user may not read.
-      const path = clusterConfig && (clusterConfig.path || clusterConfig.default_path || "").replace(/\/+$/, "");
-      return {
-        settings: config?.data,
-        faults: config?.warnings ?? [],
-        path,
-        roles,
-        mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
-      };
-    },
-    [mount, configPath, clusterPath],
-    rolesVersion,
-  );
+  const query = useQuery(async () => {
+    const [config, clusterConfig, roles, may] = await Promise.all([
+      nullIfDenied(apiRequest<AcmeConfig>("GET", encodePath(configPath))),
+      nullIfDenied(get<{ path?: string; default_path?: string }>(encodePath(clusterPath))),
+      nullIfDenied(listKeys(`${encodePath(mount)}roles`)),
+      fetchCapabilities(configPath, clusterPath),
+    ]);
+    // Null if it is unknown, so that enabling ACME never replaces a path that the user may not read.
+    const path = clusterConfig && (clusterConfig.path || clusterConfig.default_path || "").replace(/\/+$/, "");
+    return {
+      settings: config?.data,
+      faults: config?.warnings ?? [],
+      path,
+      roles,
+      mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
+    };
+  }, [mount, configPath, clusterPath]);
   const saveConfig = async (settings: Data): Promise<void> => {
     await post(encodePath(configPath), settings);
-    query.reload();
   };
   const enableAcme = async (role: string): Promise<void> => {
     if (query.value?.path === "") {

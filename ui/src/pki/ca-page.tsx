@@ -1,5 +1,4 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { Breadcrumbs } from "../components/breadcrumbs";
 import { Card } from "../components/card";
 import { PageTitle } from "../components/page-title";
@@ -10,7 +9,6 @@ import { TrustInstructions } from "./trust-instructions";
 
 /** Renders a PKI mount's issuers, roles, ACME settings and trust instructions. `path` is the mount path. */
 export function CaPage({ path: mount }: { path: string }): JSX.Element {
-  const [rolesVersion, setRolesVersion] = useState(0);
   return (
     <>
       <Breadcrumbs links={[["#/certificates", "Certificates"]]} />
@@ -19,8 +17,8 @@ export function CaPage({ path: mount }: { path: string }): JSX.Element {
         description="Issuers sign certificates. Roles define which certificates users and applications can request."
       />
       <IssuersCard mount={mount} />
-      <RolesCard mount={mount} onChanged={() => setRolesVersion((version) => version + 1)} />
-      <AcmeCard mount={mount} rolesVersion={rolesVersion} />
+      <RolesCard mount={mount} />
+      <AcmeCard mount={mount} />
       <Card title="Trust the CA on your devices">
         <TrustInstructions mount={mount} />
       </Card>

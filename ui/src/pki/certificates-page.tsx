@@ -8,7 +8,7 @@ import { useQuery } from "../components/use-query";
 import { listMounts } from "../engines/mounts";
 import { navigate } from "../router";
 import { IssuedCertificates } from "./issued-certificates";
-import { PkiSetupWizard } from "./setup-wizard";
+import { PkiSetupWizard, useSetupWizard } from "./setup-wizard";
 
 const PKI_MOUNT_PATH = "sys/mounts/pki";
 
@@ -18,6 +18,7 @@ export function CertificatesPage(): JSX.Element {
     const [pkiMounts, may] = await Promise.all([listMounts("secret", "pki"), fetchCapabilities(PKI_MOUNT_PATH)]);
     return { pkiMounts, mayEnable: may(PKI_MOUNT_PATH, "update") };
   }, []);
+  const [showsWizard, closeWizard] = useSetupWizard(query.value?.pkiMounts.length === 0 && query.value.mayEnable);
   return (
     <>
       <PageTitle
@@ -25,11 +26,11 @@ export function CertificatesPage(): JSX.Element {
         description="Issue certificates for your servers and devices from your own certificate authority (CA)."
       />
       <QueryResult query={query}>
-        {({ pkiMounts, mayEnable }) =>
-          pkiMounts.length ? (
+        {({ pkiMounts }) =>
+          showsWizard ? (
+            <PkiSetupWizard onDone={closeWizard} />
+          ) : pkiMounts.length ? (
             pkiMounts.map(({ path }) => <IssuedCertificates key={path} mount={path} />)
-          ) : mayEnable ? (
-            <PkiSetupWizard onDone={query.reload} />
           ) : (
             <EmptyState
               icon={BadgeCheck}

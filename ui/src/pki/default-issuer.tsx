@@ -12,15 +12,13 @@ interface Props {
   issuer: Issuer;
   /** The default issuer, if there is one. */
   current?: Issuer;
-  onChanged: () => void;
 }
 
 /** Renders a button that makes an issuer the default, after a confirmation that says who will trust it. */
-export function SetDefaultIssuerButton({ mount, issuer, current, onChanged }: Props): JSX.Element {
+export function SetDefaultIssuerButton({ mount, issuer, current }: Props): JSX.Element {
   const setDefault = async (): Promise<void> => {
     await post(`${encodePath(mount)}config/issuers`, { default: issuer.id });
     showToast(`${issuer.name} is now the default issuer.`);
-    onChanged();
   };
   return (
     <DialogButton label="Set as default">

@@ -7,8 +7,8 @@ import { saveFile } from "../components/download";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
+import { useShownOnce } from "../components/shown-once";
 import { Snippet } from "../components/snippet";
-import { useUnsavedChangesWarning } from "../router";
 import { generatePassword } from "../secrets/password-generator";
 import { verbatim } from "../translation";
 import type { RoleSummary } from "./ca-api";
@@ -23,11 +23,15 @@ interface Archive {
   password: string;
 }
 
+export function toArchive(name: string, base64: string, password: string): Archive {
+  const bytes = Uint8Array.from(atob(base64), (char) => char.charCodeAt(0));
+  return { name, password, file: new File([bytes], `${name}.p12`, { type: "application/x-pkcs12" }) };
+}
+
 interface Props {
   mount: string;
   /** All roles that the user can issue with. */
   roles: RoleSummary[];
-  onChanged: () => void;
   onDone: () => void;
 }
 
@@ -39,16 +43,18 @@ export function DeviceCertificateForm(props: Props): JSX.Element {
   return (
     <>
       <p>First, create a role for devices. Its certificates identify a client, and cannot be used by a server.</p>
-      <RoleForm mount={props.mount} isForDevices domain={domain && `devices.${domain}`} onSaved={props.onChanged} />
+      <RoleForm mount={props.mount} isForDevices domain={domain && `devices.${domain}`} />
     </>
   );
 }
 
-function IssueForm({ mount, roles, onChanged, onDone }: Props): JSX.Element {
+function IssueForm({ mount, roles, onDone }: Props): JSX.Element {
   const [role, setRole] = useState(roles[0]?.name ?? "");
   const [device, setDevice] = useState("");
   const [isLegacy, setIsLegacy] = useState(true);
   const [archive, setArchive] = useState<Archive | null>(null);
+  // After an approval, only the identical request gets the response.
+  const [password] = useState(() => generatePassword({ length: PASSWORD_LENGTH, symbols: false }));
   const domain = roles.find(({ name }) => name === role)?.domain;
   const issue = async (): Promise<void> => {
     const typed = device.trim();
@@ -57,7 +63,6 @@ function IssueForm({ mount, roles, onChanged, onDone }: Props): JSX.Element {
       .replace(/['’]/g, "")
       .replace(/[\s_]+/g, "-");
     const name = domain && !/[.@]/.test(typed) ? `${label}.${domain}` : typed;
-    const password = generatePassword({ length: PASSWORD_LENGTH, symbols: false });
     const { certificate } = await post<{ certificate: string }>(
       `${encodePath(mount)}issue/${encodeURIComponent(role)}`,
       {
@@ -67,9 +72,7 @@ function IssueForm({ mount, roles, onChanged, onDone }: Props): JSX.Element {
         pkcs12_encoder: isLegacy ? "legacy" : "modern2023",
       },
     );
-    const bytes = Uint8Array.from(atob(certificate), (char) => char.charCodeAt(0));
-    setArchive({ name, password, file: new File([bytes], `${name}.p12`, { type: "application/x-pkcs12" }) });
-    onChanged();
+    setArchive(toArchive(name, certificate, password));
   };
   if (archive) return <ArchiveDownload {...archive} onDone={onDone} />;
   return (
@@ -94,9 +97,9 @@ function IssueForm({ mount, roles, onChanged, onDone }: Props): JSX.Element {
   );
 }
 
-function ArchiveDownload({ name, file, password, onDone }: Archive & Pick<Props, "onDone">): JSX.Element {
+export function ArchiveDownload({ name, file, password, onDone }: Archive & Pick<Props, "onDone">): JSX.Element {
   const [isDownloaded, setIsDownloaded] = useState(false);
-  useUnsavedChangesWarning(!isDownloaded, "Leave without downloading the certificate? You cannot download it later.");
+  useShownOnce("Leave without downloading the certificate? You cannot download it later.", { isSaved: isDownloaded });
   const download = (): void => {
     saveFile(file);
     setIsDownloaded(true);

@@ -25,7 +25,7 @@ import { DEVICE_ROLE, summarizeRole } from "./ca-api";
 import { type Certificate, listCertificates, MAX_CERTIFICATES } from "./certificates-api";
 import { DeviceCertificateForm } from "./device-certificate";
 import { NewCertificateForm } from "./new-certificate";
-import { PkiSetupWizard } from "./setup-wizard";
+import { PkiSetupWizard, useSetupWizard } from "./setup-wizard";
 
 const isRevokedOrExpired = ({ revoked, notAfter }: Certificate): boolean => !!revoked || secondsUntil(notAfter) <= 0;
 
@@ -89,6 +89,7 @@ async function fetchMountOverview(mount: string) {
 export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   const [showInactive, setShowInactive] = useState(false);
   const query = useQuery(() => fetchMountOverview(mount), [mount]);
+  const [showsWizard, closeWizard] = useSetupWizard(Boolean(query.value?.incomplete));
   const download = async ({ serial, name }: Certificate): Promise<void> => {
     saveTextAsFile(
       (await get<{ certificate: string }>(`${encodePath(mount)}cert/${serial}`)).certificate,
@@ -98,11 +99,10 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   const revoke = async ({ serial, name }: Certificate): Promise<void> => {
     await post(`${encodePath(mount)}revoke`, { serial_number: serial });
     showToast(`Certificate for ${name} revoked.`);
-    query.reload();
   };
   return (
     <QueryResult query={query}>
-      {({ isOwn, certificates, mayList, isTruncated, mayRevoke, roles, mayIssueForDevices, incomplete }) => {
+      {({ isOwn, certificates, mayList, isTruncated, mayRevoke, roles, mayIssueForDevices }) => {
         const visible = showInactive
           ? certificates
           : certificates.filter((certificate) => !isRevokedOrExpired(certificate));
@@ -114,29 +114,22 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                 <a class="button" href={routeHref("authority", mount)}>
                   CA and roles
                 </a>
-                {mayIssueForDevices && !incomplete ? (
+                {mayIssueForDevices && !showsWizard ? (
                   <DialogButton label="New device certificate" icon={Smartphone}>
-                    {(close) => (
-                      <DeviceCertificateForm mount={mount} roles={roles} onChanged={query.reload} onDone={close} />
-                    )}
+                    {(close) => <DeviceCertificateForm mount={mount} roles={roles} onDone={close} />}
                   </DialogButton>
                 ) : null}
-                {roles.length ? (
+                {roles.length && !showsWizard ? (
                   <DialogButton label="New certificate" icon={Plus} kind="main">
                     {(close) => (
-                      <NewCertificateForm
-                        mount={mount}
-                        roles={roles.map(({ name }) => name)}
-                        onCreated={query.reload}
-                        onDone={close}
-                      />
+                      <NewCertificateForm mount={mount} roles={roles.map(({ name }) => name)} onDone={close} />
                     )}
                   </DialogButton>
                 ) : null}
               </>
             }
           >
-            {incomplete ? <PkiSetupWizard mount={mount} onDone={query.reload} /> : null}
+            {showsWizard ? <PkiSetupWizard mount={mount} onDone={closeWizard} /> : null}
             {certificates.some(({ revoked }) => revoked === null) ? (
               <p role="status">
                 Some of these certificates may be revoked. Showing which needs the list capability on{" "}
@@ -195,7 +188,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                   </VirtualList>
                 )}
               </SearchableList>
-            ) : incomplete ? null : (
+            ) : showsWizard ? null : (
               <p class="quiet">
                 {mayList
                   ? "No valid certificates."

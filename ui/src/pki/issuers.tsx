@@ -38,15 +38,7 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
           actions={
             mayCreate ? (
               <DialogButton label="New issuer" icon={Plus}>
-                {(close) => (
-                  <NewCaForm
-                    mount={mount}
-                    onCreated={() => {
-                      close();
-                      query.reload();
-                    }}
-                  />
-                )}
+                {(close) => <NewCaForm mount={mount} onCreated={close} />}
               </DialogButton>
             ) : null
           }
@@ -77,7 +69,6 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
                       mount={mount}
                       issuer={issuer}
                       current={issuers.find(({ isDefault }) => isDefault)}
-                      onChanged={query.reload}
                     />
                   ) : null}
                   <Button

@@ -6,13 +6,13 @@ import { DownloadLink } from "../components/download";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
+import { useShownOnce } from "../components/shown-once";
 import { parseHostName, parseNameList } from "../format";
-import { useUnsavedChangesWarning } from "../router";
 import { isIpAddress, readRole } from "./ca-api";
 import { ForbiddenDomainNotice } from "./forbidden-domain";
 import { fetchPermittedDomains, isPermitted, suggestCaDomain } from "./name-constraints";
 
-interface IssueResponse {
+export interface IssueResponse {
   certificate: string;
   private_key: string;
   ca_chain?: string[];
@@ -24,11 +24,17 @@ interface CertificateFiles {
   key: string;
 }
 
+export const toCertificateFiles = (name: string, response: IssueResponse): CertificateFiles => ({
+  name,
+  chain: [response.certificate, ...(response.ca_chain ?? [])].join("\n"),
+  key: response.private_key,
+});
+
 interface Props {
   mount: string;
   roles: string[];
   domain?: string;
-  onCreated: () => void;
+  onCreated?: () => void;
   /** Called when the user is finished. If omitted, the form offers to issue another certificate. */
   onDone?: () => void;
 }
@@ -57,12 +63,8 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
       ip_sans: parseNameList(addresses),
       ...(ttl ? { ttl } : {}),
     }).catch(explainRejection);
-    setFiles({
-      name: parseHostName(name),
-      chain: [response.certificate, ...(response.ca_chain ?? [])].join("\n"),
-      key: response.private_key,
-    });
-    onCreated();
+    setFiles(toCertificateFiles(parseHostName(name), response));
+    onCreated?.();
   };
   if (files) return <CertificateDownloads files={files} onDone={onDone} onRestart={() => setFiles(null)} />;
   return (
@@ -95,19 +97,19 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
 
 interface CertificateDownloadsProps extends Pick<Props, "onDone"> {
   files: CertificateFiles;
-  onRestart: () => void;
+  onRestart?: () => void;
 }
 
 /**
  * Offers a new certificate and its key for download. Warns before leaving, because the server does not keep the key.
  */
-function CertificateDownloads({
+export function CertificateDownloads({
   files: { name, chain, key },
   onDone,
   onRestart,
 }: CertificateDownloadsProps): JSX.Element {
   const [keyDownloaded, setKeyDownloaded] = useState(false);
-  useUnsavedChangesWarning(!keyDownloaded, "Leave without downloading the private key? You cannot download it later.");
+  useShownOnce("Leave without downloading the private key? You cannot download it later.", { isSaved: keyDownloaded });
   return (
     <div role="status">
       <p>

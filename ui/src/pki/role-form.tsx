@@ -33,7 +33,7 @@ interface Props {
   domain?: string;
   /** Create a role that issues only client certificates. */
   isForDevices?: boolean;
-  onSaved: () => void;
+  onSaved?: () => void;
 }
 
 /** Renders the form that creates or edits a PKI role. */
@@ -57,7 +57,7 @@ export function RoleForm({ mount, role, domain = "", isForDevices, onSaved }: Pr
     setForbidden(outside ? { domain: outside, permitted } : null);
     if (outside) return;
     await createRole(mount, name.trim(), draft.values, isForDevices);
-    onSaved();
+    onSaved?.();
   };
   const save = role ? () => draft.save().then(onSaved) : create;
   const keyOptions = KEY_TYPES.some(([type]) => type === keyType)

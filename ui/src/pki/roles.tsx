@@ -25,7 +25,7 @@ const describeRole = ({ allowed_domains, allow_any_name, max_ttl }: PkiRole): st
     .join(", ");
 
 /** Lists a PKI mount's roles, with actions to create, edit and delete them. Renders nothing on a 403. */
-export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () => void }): JSX.Element | null {
+export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
   const query = useQuery(async () => {
     const may = await fetchCapabilities(`${mount}roles/new`);
     return {
@@ -37,16 +37,12 @@ export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () =
   const handleSaved = (close: () => void): void => {
     close();
     showToast("Role saved.");
-    onChanged();
-    query.reload();
   };
   const deleteRole = async (role: PkiRole): Promise<void> => {
     const { name } = role;
     await requireUnchanged(role, readRole(mount, name));
     await remove(`${encodePath(mount)}roles/${encodeURIComponent(name)}`);
     showToast(`Role ${name} deleted.`);
-    onChanged();
-    query.reload();
   };
   if (hasStatus(query.error, 403)) return null; // the rest of the page needs no permissions
   return (

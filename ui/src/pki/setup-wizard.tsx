@@ -26,6 +26,13 @@ interface Props {
   onDone: () => void;
 }
 
+/** Return whether to show the wizard, and a function that closes it. It stays after its own steps have met the need. */
+export function useSetupWizard(isNeeded: boolean): [boolean, () => void] {
+  const [isOpen, setIsOpen] = useState(false);
+  if (isNeeded && !isOpen) setIsOpen(true);
+  return [isNeeded || isOpen, () => setIsOpen(false)];
+}
+
 /** Guides the user through creating a CA, a role and a certificate, starting at the first that is missing. */
 export function PkiSetupWizard({ mount: initialMount, domain: initialDomain = "", onDone }: Props): JSX.Element {
   const [mount, setMount] = useState(initialMount);
@@ -56,13 +63,12 @@ export function PkiSetupWizard({ mount: initialMount, domain: initialDomain = ""
                 onCreated={(path, domain) => {
                   setDomain(domain);
                   setMount(path);
-                  query.reload();
                 }}
               />
             </Card>
           ) : step === 1 ? (
             <Card title="Create a role">
-              <RoleForm mount={mount ?? ""} domain={domain} onSaved={query.reload} />
+              <RoleForm mount={mount ?? ""} domain={domain} />
             </Card>
           ) : (
             <>

@@ -8,6 +8,7 @@ import { Form } from "../components/form";
 import { isSameValue } from "../components/same-value";
 import { Select } from "../components/select";
 import { Table } from "../components/table";
+import { useRefreshListener } from "../components/use-query";
 import type { AclDecision } from "../denials";
 
 const OPERATIONS = ["read", "create", "update", "patch", "delete", "list", "scan"].map((name) => [name, name] as const);
@@ -25,6 +26,7 @@ export function PolicyTester(): JSX.Element {
   const [path, setPath] = useState("");
   const [operation, setOperation] = useState("read");
   const [lastResult, setResult] = useState<Result | null>(null);
+  useRefreshListener(() => setResult(null));
   const result = isSameValue(lastResult?.input, [token, operation, path]) ? lastResult : null;
   const test = async (path: string): Promise<void> => {
     setResult(null);

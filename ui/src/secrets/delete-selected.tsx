@@ -26,29 +26,18 @@ interface Props {
   seen: ReadonlyMap<string, SeenSecret | undefined>;
   mayDeleteMetadata: boolean;
   mayRestore: boolean;
-  onChanged: () => void;
+  onDone: () => void;
 }
 
 /** Renders the button that deletes the secrets selected in a folder. */
-export function DeleteSelectedButton({
-  kv,
-  names,
-  seen,
-  mayDeleteMetadata,
-  mayRestore,
-  onChanged,
-}: Props): JSX.Element {
+export function DeleteSelectedButton({ kv, names, seen, mayDeleteMetadata, mayRestore, onDone }: Props): JSX.Element {
   const allVersions = kv.versioned && shouldDeleteAllVersions(kv, { deleteMetadata: mayDeleteMetadata }, true);
   const count = names.length === 1 ? "1 secret" : `${names.length} secrets`;
   const undo = async (): Promise<void> => {
-    try {
-      for (const name of names) {
-        const shown = seen.get(name);
-        if (shown) await requireSameSecret(kv, "deleted", name, shown);
-        await restoreDeletedSecret(kv, name);
-      }
-    } finally {
-      onChanged();
+    for (const name of names) {
+      const shown = seen.get(name);
+      if (shown) await requireSameSecret(kv, "deleted", name, shown);
+      await restoreDeletedSecret(kv, name);
     }
   };
   const deleteSelected = async (): Promise<void> => {
@@ -65,7 +54,7 @@ export function DeleteSelectedButton({
       showToast(`${names.length - deletedCount} of ${count} could not be deleted: ${errorText(error as Error)}`);
       reloadIfOutdated(error);
     }
-    onChanged();
+    onDone();
   };
   const retentionNote = allVersions
     ? describeRetention(kv.retentionSeconds, mayRestore)

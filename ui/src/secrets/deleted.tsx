@@ -64,7 +64,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
             {omission ? <p class="quiet">{omission}</p> : null}
             {names.length ? (
               <SearchableList items={names} label="Search deleted secrets" textOf={(name) => name}>
-                {(shown) => <DeletedList kv={kv} names={shown} onPurged={query.reload} />}
+                {(shown) => <DeletedList kv={kv} names={shown} />}
               </SearchableList>
             ) : omission ? null : (
               <EmptyState icon={Trash2} title="No deleted secrets" />
@@ -76,7 +76,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
   );
 }
 
-function DeletedList({ kv, names, onPurged }: { kv: KvMount; names: string[]; onPurged: () => void }): JSX.Element {
+function DeletedList({ kv, names }: { kv: KvMount; names: string[] }): JSX.Element {
   const query = useQuery(async () => {
     const checks = await Promise.all(
       ["restore", "data", "deleted"].map((kind) => fetchCapabilities(...names.map((name) => kv.apiPath(kind, name)))),
@@ -88,14 +88,14 @@ function DeletedList({ kv, names, onPurged }: { kv: KvMount; names: string[]; on
   return (
     <ul class="list wrapped">
       {names.map((name) => (
-        <DeletedRow key={name} kv={kv} name={name} may={may} onPurged={onPurged} />
+        <DeletedRow key={name} kv={kv} name={name} may={may} />
       ))}
     </ul>
   );
 }
 
-function DeletedRow(props: { kv: KvMount; name: string; may?: CapabilityCheck; onPurged: () => void }): JSX.Element {
-  const { kv, name, may, onPurged } = props;
+function DeletedRow(props: { kv: KvMount; name: string; may?: CapabilityCheck }): JSX.Element {
+  const { kv, name, may } = props;
   const path = kv.encodedApiPath("deleted", name);
   const details = useQuery(() => nullOnStatus(get<DeletedSecret>(path), 403, 404), [path]).value;
   const earlier = details?.earlier_deletions ?? 0;
@@ -110,7 +110,6 @@ function DeletedRow(props: { kv: KvMount; name: string; may?: CapabilityCheck; o
   const purge = async (): Promise<void> => {
     await requireShown();
     await remove(path);
-    onPurged();
   };
   const restore = async (): Promise<void> => {
     await requireShown();

@@ -32,7 +32,11 @@ function valueHint({ key, text, masked, replacedText }: EditorRow): string | und
   return undefined;
 }
 
-/** A name, a masked value and its replacement look like fields with one line, in which Enter submits the form. */
+/** Check whether a row has a masked value of one line, or a replacement of one line for it. */
+const looksLikeOneLine = ({ text, masked, replacedText }: EditorRow): boolean =>
+  (masked || replacedText !== "") && !(text + replacedText).includes("\n");
+
+/** In a field that looks like it has one line, Enter submits the form. */
 function submitOnEnter(event: KeyboardEvent): void {
   if (event.key !== "Enter" || event.isComposing || event.shiftKey) return;
   event.preventDefault();
@@ -74,7 +78,7 @@ export function EditorRowFields({
         title={masked ? "This value is hidden. Type to replace it, or show it to edit it." : undefined}
         hint={valueHint(row)}
         autofocus={autofocus}
-        onKeyDown={masked || (row.replacedText && !text.includes("\n")) ? submitOnEnter : undefined}
+        onKeyDown={looksLikeOneLine(row) ? submitOnEnter : undefined}
         onValueChange={(text) => onChange(withTypedText(row, text))}
       />
       <span class="buttons">

@@ -29,9 +29,6 @@ interface Props {
   folder: string;
   /** The path of the open secret, relative to the mount. */
   current: string;
-  /** Change it to reload the listing. */
-  reloadCount: number;
-  onChanged: () => void;
 }
 
 /** Return the breadcrumb links to a folder's ancestors. */
@@ -48,8 +45,8 @@ function folderBreadcrumbs(kv: KvMount, folder: string): [string, string][] {
 }
 
 /** Renders a folder's listing, with search and the actions on the folder. */
-export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Props): JSX.Element {
-  const query = useQuery(() => listFolder(kv, folder), [kv, folder], reloadCount);
+export function FolderPane({ kv, folder, current }: Props): JSX.Element {
+  const query = useQuery(() => listFolder(kv, folder), [kv, folder]);
   const names = query.value?.names;
   const may = useQuery(async () => {
     const [deleted, deletedHere, restore, metadata, data] = [
@@ -79,12 +76,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
       <header class="pane-head">
         <h1>{verbatim(title)}</h1>
         {folder && names?.length && !query.value?.listError && may?.read ? (
-          <MoveButton
-            path={kv.path + folder}
-            mayRemove={may.deleteMetadata}
-            mayCreate={may.create}
-            onChanged={onChanged}
-          />
+          <MoveButton path={kv.path + folder} mayRemove={may.deleteMetadata} mayCreate={may.create} />
         ) : null}
         <GrantAccessButton kv={kv} path={folder} />
         {may?.restore ? (
@@ -122,10 +114,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
                   seen={seen}
                   mayDeleteMetadata={may?.deleteMetadata ?? false}
                   mayRestore={may?.restoreAny ?? false}
-                  onChanged={() => {
-                    setSelected(null);
-                    onChanged();
-                  }}
+                  onDone={() => setSelected(null)}
                 />
               ) : null}
               <FolderEntries
@@ -177,7 +166,7 @@ const isSecretName = (name: string): boolean => !name.endsWith("/");
 const compareFoldersFirst = (a: string, b: string): number =>
   Number(b.endsWith("/")) - Number(a.endsWith("/")) || compare(a, b);
 
-interface FolderEntriesProps extends Omit<Props, "reloadCount" | "onChanged"> {
+interface FolderEntriesProps extends Props {
   names: string[];
   /** The selected names, or null outside selection mode. */
   selected: string[] | null;

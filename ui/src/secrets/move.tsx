@@ -22,12 +22,10 @@ interface Props {
   mayRemove: boolean;
   /** Whether the token may create secrets in the same folder. */
   mayCreate: boolean;
-  /** Called after a move or copy. */
-  onChanged: () => void;
 }
 
 /** Renders a button that moves, renames or copies a secret or folder, if the token has a writable destination. */
-export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JSX.Element | null {
+export function MoveButton({ path, mayRemove, mayCreate }: Props): JSX.Element | null {
   const sourcePath = path.replace(/\/$/, "");
   const name = sourcePath.split("/").pop() ?? "";
   const suggested = useQuery(async () => {
@@ -44,9 +42,7 @@ export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JS
       icon={mayRemove ? FolderInput : CopyPlus}
       iconOnly={isFolder}
     >
-      {(close) => (
-        <MoveForm path={path} suggested={suggested} mayMove={mayRemove} onChanged={onChanged} onClose={close} />
-      )}
+      {(close) => <MoveForm path={path} suggested={suggested} mayMove={mayRemove} onClose={close} />}
     </DialogButton>
   );
 }
@@ -83,7 +79,7 @@ async function previewMoveBack(destination: string, source: string, movedCount: 
   return count > movedCount ? [added, ...warnings] : warnings;
 }
 
-interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
+interface MoveFormProps extends Pick<Props, "path"> {
   suggested: string;
   mayMove: boolean;
   onClose: () => void;
@@ -93,7 +89,7 @@ interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
  * Asks for the destination, moves or copies the secret or folder, and navigates there. A change of someone's
  * access must be confirmed, and a move can be undone unless it merges two folders.
  */
-function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProps): JSX.Element {
+function MoveForm({ path, suggested, mayMove, onClose }: MoveFormProps): JSX.Element {
   const isFolder = path.endsWith("/");
   const [input, setInput] = useState(suggested);
   const [preview, setPreview] = useState<{ operation: Operation; destination: string; warnings: string[] } | null>(
@@ -126,7 +122,6 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
   const openDestination = (destination: string): void => {
     onClose();
     navigate("secrets", destination);
-    onChanged();
   };
   /** Returns the number of moved secrets. */
   const move = async (from: string, to: string): Promise<number> => {

@@ -1,6 +1,5 @@
 import { KeyRound } from "lucide-preact";
 import type { JSX } from "preact";
-import { useCallback, useState } from "preact/hooks";
 import { nullOnStatus } from "../api";
 import { EmptyState } from "../components/empty-state";
 import { QueryResult } from "../components/query-result";
@@ -14,13 +13,6 @@ import { SecretDetail } from "./secret-detail";
 
 /** Renders a folder listing next to the open secret. `path` includes the mount. */
 export function SecretBrowser({ path }: { path: string }): JSX.Element {
-  const [reloadCount, setReloadCount] = useState(0);
-  const reloadFolder = useCallback(() => setReloadCount((count) => count + 1), []);
-  const [detailReloadCount, setDetailReloadCount] = useState(0);
-  const reloadBoth = (): void => {
-    reloadFolder();
-    setDetailReloadCount((count) => count + 1);
-  };
   const folderPath = path.replace(/[^/]*$/, "") || path;
   const mount = useQuery(async () => {
     const resolved = await nullOnStatus(fetchMountForPath(folderPath), 400, 403, 404);
@@ -37,18 +29,11 @@ export function SecretBrowser({ path }: { path: string }): JSX.Element {
         return (
           <div class={hasOpenSecret ? "split open" : "split"}>
             <div class="pane">
-              <FolderPane
-                key={kv.path + folder}
-                kv={kv}
-                folder={folder}
-                current={name}
-                reloadCount={reloadCount}
-                onChanged={reloadBoth}
-              />
+              <FolderPane key={kv.path + folder} kv={kv} folder={folder} current={name} />
             </div>
             <div class="detail" id={hasOpenSecret ? DETAIL_PANE_ID : undefined} tabIndex={-1}>
               {hasOpenSecret ? (
-                <SecretDetail key={name} kv={kv} name={name} reloadCount={detailReloadCount} onChanged={reloadFolder} />
+                <SecretDetail key={name} kv={kv} name={name} />
               ) : (
                 <EmptyState icon={KeyRound} title="Select a secret" text="Its values will appear here." />
               )}

@@ -9,6 +9,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { GrantAccessButton } from "../identity/grant-access";
 import { SecretDeliveries } from "../machines/deliveries";
+import { markPageOutdated } from "../refresh";
 import { navigate, routeHref } from "../router";
 import { verbatim } from "../translation";
 import { EditMetadataButton } from "./custom-metadata";
@@ -28,10 +29,6 @@ import { describeWrite, VersionHistory } from "./versions";
 interface Props {
   kv: KvMount;
   name: string;
-  /** Change it to reload the secret. */
-  reloadCount: number;
-  /** Called when the folder listing needs reloading. */
-  onChanged: () => void;
 }
 
 function describeVersion({ versions, version, latestVersion }: StoredSecret): string {
@@ -41,7 +38,7 @@ function describeVersion({ versions, version, latestVersion }: StoredSecret): st
 }
 
 /** Shows a secret's values, versions and actions. Opens the editor for a new secret or one that is write-only. */
-export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.Element {
+export function SecretDetail({ kv, name }: Props): JSX.Element {
   const [version, setVersion] = useState(0);
   /** Null unless editing. Otherwise the key to generate a new password for, or "". */
   const [editing, setEditing] = useState<string | null>(null);
@@ -49,14 +46,10 @@ export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.E
   const [showJson, setShowJson] = useState(false);
   /** The older version that the user is about to save as a new one. */
   const [restoring, setRestoring] = useState<StoredSecret | null>(null);
-  const query = useQuery(
-    async () => {
-      const secret = await readSecret(kv, name, version);
-      return { secret, latest: secret.version < secret.latestVersion ? await readSecret(kv, name, 0) : secret };
-    },
-    [kv, name, version],
-    reloadCount,
-  );
+  const query = useQuery(async () => {
+    const secret = await readSecret(kv, name, version);
+    return { secret, latest: secret.version < secret.latestVersion ? await readSecret(kv, name, 0) : secret };
+  }, [kv, name, version]);
   const closeEditor = (): void => {
     setEditing(null);
     setRestoring(null);
@@ -66,14 +59,10 @@ export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.E
     closeEditor();
     setShowVersions(false);
     setVersion(0);
-    query.reload();
-    onChanged();
+    markPageOutdated(); // This also follows a conflict, in which nothing was written.
   };
   const folder = kv.path + name.replace(/[^/]+$/, "");
-  const backToFolder = (): void => {
-    onChanged();
-    navigate("secrets", folder);
-  };
+  const backToFolder = (): void => navigate("secrets", folder);
   const baseName = name.split("/").pop() ?? "";
   const title = verbatim(baseName);
   return (
@@ -132,11 +121,7 @@ export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.E
                 setVersion(number === latest.version ? 0 : number);
                 setShowVersions(false);
               }}
-              onChanged={() => {
-                setVersion(0);
-                query.reload();
-                onChanged();
-              }}
+              onChanged={() => setVersion(0)}
             />
           );
           if (showVersions) {
@@ -187,12 +172,7 @@ export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.E
                       <EditMetadataButton kv={kv} name={name} notes={secret.notes} onSaved={refresh} />
                     ) : null}
                     {secret.data || mayRemove ? (
-                      <MoveButton
-                        path={kv.path + name}
-                        mayRemove={mayRemove}
-                        mayCreate={secret.may.create}
-                        onChanged={onChanged}
-                      />
+                      <MoveButton path={kv.path + name} mayRemove={mayRemove} mayCreate={secret.may.create} />
                     ) : null}
                     {secret.data ? (
                       <>
@@ -220,7 +200,7 @@ export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.E
                   ) : null}
                 </p>
               ) : null}
-              <SecretDeliveries path={kv.path + name} version={secret.data ? secret.latestVersion : 0} />
+              <SecretDeliveries path={kv.path + name} />
               {secret.data ? (
                 <SecretValues
                   key={secret.version}

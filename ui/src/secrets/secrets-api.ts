@@ -2,6 +2,7 @@ import {
   ApiError,
   apiRequest,
   type ApiResponse,
+  ApprovalRequiredError,
   create,
   type Data,
   get,
@@ -276,6 +277,7 @@ export async function writeSecret(
     await post(kv.encodedApiPath("data", name), { data, options: { cas: base.latestVersion } });
     return null;
   } catch (error) {
+    if (error instanceof ApprovalRequiredError) throw error;
     const current = await readSecret(kv, name, 0).catch(() => null);
     if (!current || current.latestVersion === base.latestVersion) throw error;
     return current;

@@ -12,6 +12,7 @@ import { isSameValue } from "../components/same-value";
 import { showToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, pluralize } from "../format";
+import { markPageOutdated } from "../refresh";
 import { verbatim } from "../translation";
 import { AffectedProjects } from "./affected-projects";
 import { diffSecrets } from "./diff";
@@ -105,6 +106,7 @@ function VersionRow(props: Props & { number: number; details: Version; read: Rea
   const apply = (action: string) => async (): Promise<void> => {
     if (await hasChanged(kv, name, latest)) showToast(CHANGED_MESSAGE);
     else await post(kv.encodedApiPath(action, name), { versions: [number] });
+    markPageOutdated();
     props.onChanged();
   };
   return (

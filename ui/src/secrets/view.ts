@@ -1,6 +1,6 @@
 import { KeyRound } from "lucide-preact";
 import { APPROVE_ROUTE } from "../approvals/approval-notice";
-import { ApprovalPage } from "../approvals/approve";
+import { lazy } from "../components/lazy";
 import type { View } from "../view";
 import { DeletedSecretsPage } from "./deleted";
 import { KvMountsPage } from "./mounts";
@@ -15,5 +15,8 @@ export const secretsView: View = {
   page: KvMountsPage,
   subpage: SecretBrowser,
   keepSubpageMounted: true,
-  extraRoutes: { deleted: DeletedSecretsPage, [APPROVE_ROUTE]: ApprovalPage },
+  extraRoutes: {
+    deleted: DeletedSecretsPage,
+    [APPROVE_ROUTE]: lazy(async () => (await import("../approvals/approve")).ApprovalPage),
+  },
 };

@@ -4,6 +4,7 @@ import type { Data } from "../api";
 import { Button } from "../components/button";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
+import { useHeldPage } from "../components/shown-once";
 import { OneTimeLinkDetails } from "./link";
 import { createOneTimeLink, type OneTimeLink } from "./one-time-link";
 
@@ -28,6 +29,7 @@ interface Props {
 export function ShareLinkForm({ getContent, name, onCreated, onRevoked, children }: Props): JSX.Element {
   const [lifetime, setLifetime] = useState("24h");
   const [link, setLink] = useState<OneTimeLink | null>(null);
+  useHeldPage(Boolean(link));
   const create = async (): Promise<void> => {
     setLink(await createOneTimeLink(await getContent(), lifetime, name));
     onCreated?.();

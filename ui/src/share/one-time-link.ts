@@ -1,6 +1,15 @@
 // One-time links. The server holds the wrapped secret, and the link carries the wrapping token.
 
-import { apiRequest, type Data, get, hasStatus, nullIfDenied, post, type WrapInfo } from "../api";
+import {
+  apiRequest,
+  ApprovalRequiredError,
+  type Data,
+  get,
+  hasStatus,
+  nullIfDenied,
+  post,
+  type WrapInfo,
+} from "../api";
 
 /** A one-time link is `#/open/TOKEN/EXPIRY`. */
 export const OPEN_LINK_ROUTE = "open";
@@ -19,17 +28,23 @@ export interface OneTimeLink {
 
 const nowSeconds = (): number => Date.now() / 1000;
 
-/** Wrap `data` in a single-use token that is valid for `wrapTtl`, and add it to the user's sent links as `name`. */
-export async function createOneTimeLink(data: Data, wrapTtl: string, name: string): Promise<OneTimeLink> {
+async function wrap(data: Data, wrapTtl: string): Promise<OneTimeLink> {
   const { wrapInfo } = await apiRequest("POST", WRAP_PATH, data, { wrapTtl });
   const { token, ttl } = wrapInfo as WrapInfo;
-  const link = { token, expiresAt: Math.round(nowSeconds() + ttl) };
+  return { token, expiresAt: Math.round(nowSeconds() + ttl) };
+}
+
+/** Wrap `data` in a single-use token that is valid for `wrapTtl`, and add it to the user's sent links as `name`. */
+export async function createOneTimeLink(data: Data, wrapTtl: string, name: string): Promise<OneTimeLink> {
+  const link = await wrap(data, wrapTtl);
   try {
     // A user whose policies deny the list can still share.
-    const body = { token, name: [...name].slice(-MAX_NAME_LENGTH).join("") };
+    const body = { token: link.token, name: [...name].slice(-MAX_NAME_LENGTH).join("") };
     return { ...link, accessor: (await nullIfDenied(post<SentLink>(SENT_LINKS_PATH, body)))?.accessor };
   } catch (error) {
     await unwrapLink(link).catch(() => null); // Nobody has the token, so a failure only leaves it to expire.
+    // The held request would show the first token to its approvers, and could never be repeated. Do without the list.
+    if (error instanceof ApprovalRequiredError) return wrap(data, wrapTtl);
     throw error;
   }
 }
@@ -69,13 +84,21 @@ export const listSentLinks = async (): Promise<SentLink[] | null> =>
 export const revokeSentLink = async (accessor: string): Promise<LinkState> =>
   (await post<{ status: LinkState }>(`${SENT_LINKS_PATH}/revoke`, { accessor })).status;
 
+/** A link from the UI has the values themselves. One for `kv get -wrap-ttl` has the response of that read. */
+const isKvV2Response = (creationPath: string, { data, metadata }: Data): boolean =>
+  creationPath.includes("/data/") &&
+  typeof data === "object" &&
+  data !== null &&
+  typeof (metadata as Data | null | undefined)?.created_time === "string";
+
 /** Unwrap a link's secret, which consumes the link. Returns null if it was already used or has expired. */
 export async function unwrapLink({ token }: OneTimeLink): Promise<Data | null> {
   try {
+    const anonymous = { token: "", namespace: "" };
+    const lookup = await apiRequest<{ creation_path: string }>("POST", "sys/wrapping/lookup", { token }, anonymous);
     const { data, auth } = await apiRequest("POST", "sys/wrapping/unwrap", {}, { token, namespace: "", exact: true });
     if (auth) return { token: auth.client_token };
-    const kvData = "metadata" in data ? data.data : undefined; // a wrapped KV v2 response
-    return (kvData as Data | undefined) ?? data;
+    return isKvV2Response(lookup.data.creation_path, data) ? (data.data as Data) : data;
   } catch (error) {
     if (hasStatus(error, 400, 403)) return null;
     throw error;

@@ -7,8 +7,8 @@ import { Form } from "../components/form";
 import { MaskedValue } from "../components/masked-value";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
+import { useShownOnce } from "../components/shown-once";
 import { useQuery } from "../components/use-query";
-import { useUnsavedChangesWarning } from "../router";
 import { formatValue } from "../secrets/diff";
 import { isNonSensitive, sortedEntries } from "../secrets/value-kinds";
 import { verbatim } from "../translation";
@@ -73,7 +73,7 @@ export function OpenLinkPage({ path }: { path: string }): JSX.Element {
 }
 
 function RevealedSecret({ values }: { values: Data }): JSX.Element {
-  useUnsavedChangesWarning(true, "Have you saved the secret? You cannot view it again after you leave."); // phones reload pages readily
+  useShownOnce("Have you saved the secret? You cannot view it again after you leave."); // phones reload pages readily
   return (
     <>
       <PageTitle text="Your secret" />

@@ -18,18 +18,16 @@ interface RowProps {
   /** The name of the credential in the other system, if the server knows it. */
   account?: string;
   may: CapabilityCheck;
-  onChanged: () => void;
 }
 
 /** Renders a lease's expiry, with buttons to renew and revoke it. */
-function LeaseRow({ id, account, may, onChanged }: RowProps): JSX.Element {
+function LeaseRow({ id, account, may }: RowProps): JSX.Element {
   const query = useQuery(
     () => post<{ expire_time: string | null; renewable: boolean }>("sys/leases/lookup", { lease_id: id }),
     [id],
   );
   const renew = async (): Promise<void> => {
     await post(RENEW_PATH, { lease_id: id });
-    query.reload();
   };
   return (
     <>
@@ -53,7 +51,7 @@ function LeaseRow({ id, account, may, onChanged }: RowProps): JSX.Element {
               <ConfirmButton
                 label="Revoke"
                 question="Revoke this lease? Its credentials will stop working."
-                action={() => post(REVOKE_PATH, { lease_id: id }).then(onChanged)}
+                action={() => post(REVOKE_PATH, { lease_id: id })}
               />
             ) : null}
           </>
@@ -112,12 +110,7 @@ export function LeaseBrowser(): JSX.Element {
                           <ChevronRight />
                         </button>
                       ) : (
-                        <LeaseRow
-                          id={folder + name}
-                          account={info?.[name]?.account}
-                          may={may}
-                          onChanged={query.reload}
-                        />
+                        <LeaseRow id={folder + name} account={info?.[name]?.account} may={may} />
                       )}
                     </li>
                   ))}

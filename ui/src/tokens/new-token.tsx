@@ -10,9 +10,9 @@ import { Form } from "../components/form";
 import { MaskedValue } from "../components/masked-value";
 import { PolicyField } from "../components/policy-field";
 import { QueryResult } from "../components/query-result";
+import { useShownOnce } from "../components/shown-once";
 import { useQuery } from "../components/use-query";
 import { formatDuration } from "../format";
-import { useUnsavedChangesWarning } from "../router";
 
 /** Orphan tokens are not revoked when their creator logs out. */
 const CREATE_ORPHAN_PATH = "auth/token/create-orphan";
@@ -24,21 +24,21 @@ interface NewToken {
 }
 
 /** Renders a button that creates a token for an application, as an orphan if permitted. */
-export function NewTokenButton({ onCreated }: { onCreated: () => void }): JSX.Element {
+export function NewTokenButton(): JSX.Element {
   return (
     <DialogButton label="New token" heading="New token for an application" icon={Plus} kind="main">
-      {(close) => <NewTokenForm onClose={close} onCreated={onCreated} />}
+      {(close) => <NewTokenForm onClose={close} />}
     </DialogButton>
   );
 }
 
 /** Creates a token with a name, policies and a TTL, and shows it once. */
-function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: () => void }): JSX.Element {
+function NewTokenForm({ onClose }: { onClose: () => void }): JSX.Element {
   const [name, setName] = useState("");
   const [policies, setPolicies] = useState<string[]>([]);
   const [ttl, setTtl] = useState("");
   const [token, setToken] = useState<NewToken | null>(null);
-  useUnsavedChangesWarning(Boolean(token), "Close this dialog? The token will not be shown again.");
+  useShownOnce("Close this dialog? The token will not be shown again.", { isShown: Boolean(token) });
   const mayCreateOrphan = useQuery(
     async () => (await fetchCapabilities(CREATE_ORPHAN_PATH))(CREATE_ORPHAN_PATH, "update"),
     [],
@@ -49,7 +49,6 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
     const body = { display_name: name.trim(), policies, ttl: ttl.trim() || undefined };
     const { auth } = await save(isOrphan ? CREATE_ORPHAN_PATH : "auth/token/create", body);
     setToken(auth as unknown as NewToken);
-    onCreated();
   };
   if (token) {
     return (

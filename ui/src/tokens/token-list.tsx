@@ -58,10 +58,10 @@ const describe = ({ accessor, token }: Row): string =>
     ? `Policies: ${formatPolicies(token)}. Accessor: ${verbatim(accessor)}`
     : "You do not have permission to look up this token.";
 
-/** Lists the tokens, with buttons to revoke them. Change `reloadCount` to reload. */
-export function TokenList({ reloadCount }: { reloadCount: number }): JSX.Element {
+/** Lists the tokens, with buttons to revoke them. */
+export function TokenList(): JSX.Element {
   const [limit, setLimit] = useState(MAX_ROWS);
-  const query = useQuery(() => listTokens(limit), [limit], reloadCount);
+  const query = useQuery(() => listTokens(limit), [limit]);
   const may = useQuery(() => fetchCapabilities(REVOKE_ACCESSOR_PATH), []).value;
   const renderRow = (row: Row): JSX.Element => {
     const { accessor, token } = row;
@@ -77,7 +77,7 @@ export function TokenList({ reloadCount }: { reloadCount: number }): JSX.Element
             label="Revoke"
             icon={Trash2}
             question={`Revoke the token of ${verbatim(nameOf(row))}, including its child tokens and leases?${isOwn ? " This is the token that you are using, so you will be logged out." : ""}`}
-            action={() => post(REVOKE_ACCESSOR_PATH, { accessor }).then(query.reload)}
+            action={() => post(REVOKE_ACCESSOR_PATH, { accessor })}
           />
         ) : null}
       </ListItem>

@@ -1,5 +1,4 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { fetchCapabilities } from "../capabilities";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
@@ -13,7 +12,6 @@ const ACCESSORS_PATH = "auth/token/accessors";
 const LEASES_PATH = "sys/leases/lookup/";
 
 export function TokensPage(): JSX.Element {
-  const [reloadCount, setReloadCount] = useState(0);
   const may = useQuery(() => fetchCapabilities(CREATE_PATH, ACCESSORS_PATH, LEASES_PATH), []);
   return (
     <>
@@ -21,15 +19,13 @@ export function TokensPage(): JSX.Element {
         text="Tokens and leases"
         description="A token gives a user or an application access to this server for a limited time."
       >
-        {may.value?.(CREATE_PATH, "update") ? (
-          <NewTokenButton onCreated={() => setReloadCount(reloadCount + 1)} />
-        ) : null}
+        {may.value?.(CREATE_PATH, "update") ? <NewTokenButton /> : null}
       </PageTitle>
       <QueryResult query={may}>
         {(may) => (
           <>
             {may(ACCESSORS_PATH, "list", "sudo") ? (
-              <TokenList reloadCount={reloadCount} />
+              <TokenList />
             ) : (
               <p class="quiet">You do not have permission to list tokens.</p>
             )}

@@ -19,29 +19,28 @@ export function EncryptDecryptForms({ path, mayEncrypt, mayDecrypt }: Props): JS
   const { plaintext, ciphertext } = texts;
   const setPlaintext = (text: string): void => setTexts({ plaintext: text, ciphertext: "" });
   const setCiphertext = (text: string): void => setTexts({ plaintext: "", ciphertext: text });
-  const convert = async (input: typeof texts, request: () => Promise<Partial<typeof texts>>): Promise<void> => {
-    setTexts(input);
+  const convert = async (request: () => Promise<Partial<typeof texts>>): Promise<void> => {
     const output = await request();
-    setTexts((current) => (current === input ? { ...input, ...output } : current));
+    setTexts((current) => (current === texts ? { ...texts, ...output } : current));
   };
   const encrypt = (): Promise<void> =>
-    convert({ plaintext, ciphertext: "" }, async () => {
+    convert(async () => {
       await readKey(path("keys")); // If the key has been deleted, encrypting would create a new one.
       const response = await post<typeof texts>(encodePath(path("encrypt")), { plaintext: toBase64(plaintext) });
       return { ciphertext: response.ciphertext };
     });
   const decrypt = (): Promise<void> =>
-    convert({ plaintext: "", ciphertext }, async () => {
+    convert(async () => {
       const response = await post<typeof texts>(encodePath(path("decrypt")), { ciphertext: ciphertext.trim() });
       return { plaintext: fromBase64(response.plaintext) };
     });
   return (
     <div class="sides">
       <Form submitLabel="Encrypt" action={encrypt} hideSubmit={!mayEncrypt}>
-        <Field label="Plaintext" multiline size={6} value={plaintext} onValueChange={setPlaintext} />
+        <Field label="Plaintext" multiline required size={6} value={plaintext} onValueChange={setPlaintext} />
       </Form>
       <Form submitLabel="Decrypt" action={decrypt} hideSubmit={!mayDecrypt}>
-        <Field label="Ciphertext" multiline size={6} value={ciphertext} onValueChange={setCiphertext} />
+        <Field label="Ciphertext" multiline required size={6} value={ciphertext} onValueChange={setCiphertext} />
       </Form>
     </div>
   );

@@ -42,8 +42,8 @@ export function TransitKeyCard({ mount, name, onDeleted }: Props): JSX.Element {
                 <SignVerifyForms path={path} kind="hmac" mayCreate={may("hmac")} mayVerify={may("verify")} />
               ) : null}
             </Card>
-            <KeyVersions path={keyPath} info={info} can={can} onChanged={query.reload} />
-            <KeySettings path={keyPath} info={info} can={can} onChanged={query.reload} onDeleted={onDeleted} />
+            <KeyVersions path={keyPath} info={info} can={can} />
+            <KeySettings path={keyPath} info={info} can={can} onDeleted={onDeleted} />
           </>
         );
       }}

@@ -23,7 +23,7 @@ const toSettings = (info: KeyInfo) => ({
 
 /** Edits the settings of a key, and offers to delete it. Renders nothing if the user may do neither. */
 export function KeySettings(props: KeyProps & { onDeleted: () => void }): JSX.Element | null {
-  const { path, info, can, onChanged, onDeleted } = props;
+  const { path, info, can, onDeleted } = props;
   const draft = useDraft(toSettings(info), {
     read: async () => toSettings(await readKey(path)),
     write: (changes) => post(encodePath(`${path}/config`), changes),
@@ -44,7 +44,7 @@ export function KeySettings(props: KeyProps & { onDeleted: () => void }): JSX.El
   return (
     <Card title="Settings">
       {mayConfigure ? (
-        <SaveForm action={() => draft.save().then(onChanged)}>
+        <SaveForm action={draft.save}>
           <Select
             label="Rotate automatically"
             options={[...periods].map((seconds) => [

@@ -12,7 +12,7 @@ import { verbatim } from "../translation";
 import type { KeyInfo, KeyProps } from "./keys-api";
 
 /** Lists the versions of a key, newest first, and offers to rotate it. */
-export function KeyVersions({ path, info, can, onChanged }: KeyProps): JSX.Element {
+export function KeyVersions({ path, info, can }: KeyProps): JSX.Element {
   const oldest = Math.max(1, info.min_available_version);
   const rows = Array.from({ length: info.latest_version - oldest + 1 }, (_, age) => {
     const version = info.latest_version - age;
@@ -25,7 +25,6 @@ export function KeyVersions({ path, info, can, onChanged }: KeyProps): JSX.Eleme
   const rotate = async (): Promise<void> => {
     const { latest_version: version } = await post<KeyInfo>(encodePath(`${path}/rotate`));
     showToast(`${verbatim(info.name)} now has version ${version}.`);
-    onChanged();
   };
   const rotateButton = (
     <DialogButton label="Rotate key" icon={RefreshCw}>

@@ -21,7 +21,6 @@ export interface KeyProps {
   path: string;
   info: KeyInfo;
   can: CapabilityCheck;
-  onChanged: () => void;
 }
 
 export const readKey = (path: string): Promise<KeyInfo> => get<KeyInfo>(encodePath(path));

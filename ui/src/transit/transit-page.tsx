@@ -38,7 +38,6 @@ export function TransitPage({ path }: { path: string }): JSX.Element {
   const update = (selected: string, deleted = ""): void => {
     setSelectedKey(selected);
     setDeletedKey(deleted);
-    query.reload();
   };
   // The reload renders the page again, which puts the selection back.
   const select = (key: string): void => (confirmDiscarding() ? setSelectedKey(key) : query.reload());

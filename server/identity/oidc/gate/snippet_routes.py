@@ -8,22 +8,25 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from typing import Annotated, Final
-from urllib.parse import urlsplit
 
 from .....common.errors import InvalidRequest, existing
 from .....framework import Field, read
 from ....access.requests.request import CoreRequest
-from ....config.public_address import parse_url
 from ..base import Name, OidcEngine
 from ..protected_addresses import MAX_PUBLIC_PATHS, PLAIN_PATH, is_wildcard
+from ..protected_clients import parse_origin
 from . import caddy, nginx, traefik
 from .site import Site
 
 _FILE_PATH: Final = re.compile(r"/[\w./-]{1,256}", re.ASCII)
+_DEFAULT_UPSTREAM: Final = "http://127.0.0.1:8080"
 
 
 class ProxyParams(Name):
-    upstream: Annotated[str, Field("URL at which the proxy reaches the application.")] = "http://127.0.0.1:8080"
+    upstream: Annotated[str, Field(
+        "URL at which the proxy reaches the application. Defaults to the client's upstream, or else to "
+        "http://127.0.0.1:8080.",
+    )] = ""  # fmt: skip
     server_address: Annotated[str, Field(
         "URL at which the proxy reaches this server. Defaults to the listener that "
         "trusts a proxy, or else to the public address.",
@@ -42,7 +45,7 @@ class ProxySnippetRoutes(OidcEngine):
         if not client.protected_address:
             raise InvalidRequest("this client has no protected_address")
         default = self.proxy_listener_url() or self.public_url() or self.api_addr()
-        server = _origin("server_address", p.server_address or default)
+        server = parse_origin("server_address", p.server_address or default)
         if len(p.public_paths) > MAX_PUBLIC_PATHS or not all(map(PLAIN_PATH.fullmatch, p.public_paths)):
             raise InvalidRequest(
                 f"public_paths must have at most {MAX_PUBLIC_PATHS} exact paths, such as /health. For a prefix, "
@@ -59,7 +62,7 @@ class ProxySnippetRoutes(OidcEngine):
         site = Site(
             name=re.sub(r"[^\w-]", "-", req.namespace.path + p.name),
             address=client.protected_address,
-            upstream=_origin("upstream", p.upstream),
+            upstream=parse_origin("upstream", p.upstream or client.upstream or _DEFAULT_UPSTREAM),
             server=server,
             gate=f"{gate}/@",
             ca_file=p.ca_file if server.startswith("https://") else "",
@@ -67,13 +70,3 @@ class ProxySnippetRoutes(OidcEngine):
         )
         snippets = {"caddy": caddy.render(site), "traefik": traefik.render(site), "nginx": nginx.render(site)}
         return snippets | {"server_address": server}
-
-
-def _origin(field: str, text: str) -> str:
-    try:
-        url = parse_url(text if "://" in text else f"http://{text}")
-    except InvalidRequest:
-        url = ""
-    if not url or urlsplit(url).path:
-        raise InvalidRequest(f"{field} must be a URL without a path, such as http://127.0.0.1:8080")
-    return url

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
+import { useShownOnce } from "../../components/shown-once";
 import { Snippet } from "../../components/snippet";
-import { useUnsavedChangesWarning } from "../../router";
 import { CA_FILE, type ServerAccess } from "../server-access";
 import type { AppRoleCredentials } from "./machine-api";
 import { agentConfig, agentTestCommands, type ExampleSecret } from "./snippets";
@@ -13,7 +13,7 @@ interface AgentFilesProps {
 
 /** Shows the files that an agent needs, and the commands that test them. */
 export function AgentFiles({ server, credentials: { roleId, secretId }, secret }: AgentFilesProps): JSX.Element {
-  useUnsavedChangesWarning(true, "Leave this page? The secret ID will not be shown again.");
+  useShownOnce("Leave this page? The secret ID will not be shown again.");
   return (
     <>
       <p>

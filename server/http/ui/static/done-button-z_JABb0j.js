@@ -1,1 +1,0 @@
-import{A as e,Xt as t,en as n}from"./index-D9SxVCgn.js";function r({href:r=n(e)}){return t(`p`,{children:t(`a`,{class:`button main`,href:r,children:`Done`})})}export{r as t};

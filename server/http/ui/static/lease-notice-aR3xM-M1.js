@@ -1,1 +1,0 @@
-import{Xt as e,gn as t}from"./index-D9SxVCgn.js";function n(){return e(`p`,{class:`quiet`,children:[t.hasPastedToken?`These credentials are revoked when your token expires or is revoked.`:`Logging out revokes these credentials.`,` `,`An application should get its own, with its own login.`]})}export{n as t};
