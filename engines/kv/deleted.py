@@ -200,11 +200,8 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
             retained = await self._load_deleted(req.storage, p.path)
         except NotFound as error:  # Report this only to callers who would be allowed to restore it.
             await subrequests.send("update", self.data_path(p.path), {"data": {}}, noop_handler)
-            if await is_stored(req.storage, metadata_key(p.path)):
-                raise NotFound(f"{error}; to undo `kv delete`, run `caveau kv undelete -versions=NUMBER`") from None
-            if not self.system.keep_deleted_for():
-                raise NotFound(f"{error}, because this server's keep_deleted_for is 0") from None
-            raise
+            cause = "" if self.system.keep_deleted_for() else ", because this server's keep_deleted_for is 0"
+            raise NotFound(f"{error}{cause}; to undo `kv delete`, run `caveau kv undelete -versions=NUMBER`") from None
         if predates_grant(retained, subrequests, deleted_access.RESTORE):
             raise deleted_access.denial(p.path)
         secret = retained.secret

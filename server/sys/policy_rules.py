@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated, Any
 
 from ...common.errors import PermissionDenied
@@ -24,6 +25,8 @@ _MAX_WARNINGS = 10
 _POLICIES_PATH = "sys/policies/acl/"
 # Policies from Vault Enterprise name paths in these mounts that do not exist here, which should not cause warnings.
 _SYSTEM_MOUNTS = ("sys/", "identity/", "cubbyhole/")
+# A user who may only read a policy must not fill the threads that writes and logins need.
+_PARSER = ThreadPoolExecutor(1, "describe-policy")
 
 
 class DescribeParams(Params):
@@ -44,7 +47,7 @@ class PolicyRuleRoutes(RouteGroup):
         """
         if not self._grants_under(req, _POLICIES_PATH):
             raise PermissionDenied(hint=f"this request requires a capability under {_POLICIES_PATH}")
-        policy = await asyncio.to_thread(parse_policy, p.name, p.policy)
+        policy = await asyncio.get_running_loop().run_in_executor(_PARSER, parse_policy, p.name, p.policy)
         # The warnings of the write would reveal the same about any mount.
         sees_all_mounts = Subrequests(req).may("update", _POLICIES_PATH + p.name, {"policy": p.policy})
         rules, yielder = list[dict[str, Any]](), CooperativeYield()

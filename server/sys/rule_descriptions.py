@@ -46,12 +46,21 @@ def describe_rule(rule: Rule, kv_v2_point: str = "") -> str:
         target = f"the settings of the mount {kv_v2_point}, and not its secrets"
     if "deny" in rule.capabilities:
         spares_data = section != "data" and section in _KV_V2_VERBS
-        return f"Denies access to {target}." + " This does not deny reading the data of a secret." * spares_data
+        remarks = {
+            "This does not deny reading the data of a secret.": spares_data,
+            "This does not deny what is in the folder, unless you add a *.": rule.path.endswith("/"),
+            "The rule has an expiration, after which it denies nothing.": bool(rule.expiration),
+        }
+        return _with_remarks(f"Denies access to {target}.", remarks)
     if slash and section in _KV_V2_VERBS:
         target, verbs = _describe_path(kv_v2_point + name), _KV_V2_VERBS[section]
     allowed = list(dict.fromkeys(verb for capability, verb in verbs.items() if capability in rule.capabilities))
     if not allowed:
-        return "Allows nothing."
+        return (
+            f"Adds sudo to what other policies allow for {target}."
+            if "sudo" in rule.capabilities
+            else "Allows nothing."
+        )
     conditions = _conditions(rule)
     remarks = {
         "This includes paths that require sudo.": "sudo" in rule.capabilities,
@@ -59,7 +68,11 @@ def describe_rule(rule: Rule, kv_v2_point: str = "") -> str:
         "The template in {{ }} is filled in for each caller.": "{{" in rule.path,
         f"Restricted by {_join(conditions)}.": bool(conditions),
     }
-    return " ".join([f"Can {_join(allowed)} {target}.", *(text for text, applies in remarks.items() if applies)])
+    return _with_remarks(f"Can {_join(allowed)} {target}.", remarks)
+
+
+def _with_remarks(sentence: str, remarks: Mapping[str, bool]) -> str:
+    return " ".join([sentence, *(text for text, applies in remarks.items() if applies)])
 
 
 def _describe_path(path: str) -> str:

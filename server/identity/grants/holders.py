@@ -256,9 +256,11 @@ class Holders:
         full_path, old, new = mount.point + path, before.level(path), after.level(path)
         if path not in after.levels:
             return [f"{holder.label} is now {new} of {full_path} through a grant for a parent folder."] if new else []
-        if path.endswith("*"):
-            return [f"{full_path} names a single secret, because grants have no wildcards. A folder ends in a slash."]
         warnings = []
+        if path.endswith("*"):
+            warnings.append(
+                f"{full_path} names one secret, because grants have no wildcards. A folder ends in a slash."
+            )
         if reduces_access(old, new):
             warnings.append(f"This reduces the access of {holder.label} to {full_path} from {old} to {new}.")
         engine = mount.engine

@@ -141,8 +141,10 @@ class Offboarding:
             if not reason and not await self.accounts.may_delete(req, login):
                 reason = _NOT_PERMITTED_REASON
             if reason:
-                remaining.append(_report_item("login", visible_name(req, entity, login), reason))
-        return remaining
+                # The entity no longer shows a former login, whose name can be a role ID.
+                name = visible_name(req, entity, login) if may_know or login.alias is not None else ""
+                remaining.append(_report_item("login", name, reason))
+        return remaining + (await self._undeletable_entity(req, entity) if may_offboard else [])
 
     async def _oidc_client_sessions(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Report the OIDC clients that may still hold their own session for the entity."""
@@ -180,12 +182,17 @@ class Offboarding:
     async def _delete_entity(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Delete the entity. If that needs a permission for MFA that the caller lacks, disable it and report that
         instead, so that users cannot prevent their offboarding by turning on 2FA."""
-        if not (path := missing_permission(req, await self.requirements.deletion_change(req, entity))):
+        if not (remaining := await self._undeletable_entity(req, entity)):
             await Subrequests(req).send("delete", f"identity/entity/id/{entity.id}")
             return []
         await self.revoker.revoke(req, Event.DISABLED, entity)
         disabled = replace(entity, disabled=True, last_update_time=self.clock.time())
         await self.identity.entities.save(self.identity.view(req), disabled, entity)
+        return remaining
+
+    async def _undeletable_entity(self, req: CoreRequest, entity: Entity) -> Remaining:
+        if not (path := missing_permission(req, await self.requirements.deletion_change(req, entity))):
+            return []
         reason = (
             "the entity is disabled, which blocks all its logins, but not deleted: they would lose their MFA, so "
             f"deleting it requires the capability update for {path}"

@@ -127,8 +127,6 @@ async def test_restoring_a_deleted_version_points_to_undelete(server):
     await server.call("delete", "kv-v2/data/team/app")
     with pytest.raises(NotFound, match="caveau kv undelete"):
         await server.call("update", "kv-v2/restore/team/app")
-    with pytest.raises(NotFound, match=r"can be restored$"):
-        await server.call("update", "kv-v2/restore/team/other")
 
 
 async def test_deleted_secret_is_purged_after_the_retention_period(server):

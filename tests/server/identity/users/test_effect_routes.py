@@ -58,7 +58,8 @@ async def test_a_caller_learns_only_what_they_may_read(server):
     assert (await effects(server, "offboarded", ann)).data["remaining_logins"] == []
 
     reader = await caller(server, f'path "identity/entity/id/{ann}" {{ capabilities = ["read"] }}')
-    assert len((await effects(server, "offboarded", ann, reader)).data["remaining_logins"]) == 1
+    remaining = (await effects(server, "offboarded", ann, reader)).data["remaining_logins"]
+    assert [login["name"] for login in remaining] == [""]
     stranger = await server.token(["default"])
     general = (await effects(server, "offboarded")).data
     assert [(await effects(server, "offboarded", id_, stranger)).data for id_ in (ann, "none")] == [general] * 2

@@ -111,7 +111,7 @@ async def test_what_invalidates_an_invitation(server, event):
 
 
 async def test_a_name_that_userpass_cannot_store_is_explained(server):
-    with pytest.raises(InvalidRequest, match="letters, digits, dots or hyphens"):
+    with pytest.raises(InvalidRequest, match="letters without accents, digits, dots or hyphens"):
         await create(server, "mia@example.com")
     assert (await create(server, "mia.hall-2"))["username"] == "mia.hall-2"
 
