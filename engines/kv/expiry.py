@@ -35,7 +35,7 @@ class SecretExpiry(SecretStore, ExpiringObjects):
     async def expiry_cause(self, storage: ReadView, name: str) -> AdvanceNotice | None:
         secret, now = await self.load_secret(storage, name), self.clock.time()
         expires_at = reminders.reportable_expiry(secret, now) if secret else None
-        if secret is None or expires_at is None:
+        if expires_at is None or secret is None or not secret.custom_metadata:
             return None
         if "T" not in (date := secret.custom_metadata[EXPIRES].strip()).upper():
             # Whether a date has passed depends on the reader's time zone.

@@ -60,7 +60,7 @@ def test_an_approved_request_that_fails_shows_its_error(chromium, api, approve):
     chromium.open(f"{api.server.address}/v1/sys/health")  # Leaving the UI discards what was typed.
     chromium.open(f"{api.server.address}/ui/#/approve/{accessor}")
     chromium.click("Complete request")
-    chromium.wait_for_text("check-and-set")
+    chromium.wait_for_text("your change was not saved")
     assert "Request completed" not in chromium.run("return document.body.innerText")
 
 

@@ -271,7 +271,7 @@ def report_lost_phone(admin):
     admin.wait_for_text("because ada has no password")
     admin.wait_for_text("keep their own sessions")
     admin.click("Remove and log out")
-    admin.wait_for_text("they can create a passkey on their new phone")
+    admin.wait_for_text("to create a passkey on their new phone")
     return take_invitation(admin)
 
 

@@ -108,7 +108,7 @@ def test_a_stray_key_does_not_lose_a_masked_value(page, client):
         page.press("Backspace")
         until(lambda: page.text.count("This replaces the hidden value.") == 1)
     assert "hunter" not in page.accessibility_tree
-    page.press("Enter")
+    page.click("Save")
     page.wait_for_text("Version 2,")
     assert client.read("secret/data/long/stray")["data"]["data"] == fields | {"TOKEN": "new"}
 

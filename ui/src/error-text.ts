@@ -60,6 +60,10 @@ const REWORDINGS: [RegExp, string][] = [
     /^cannot satisfy request, .* beyond the expiration of the CA certificate at (\S+Z)/,
     "The certificate would outlast its CA, which expires on NAME. Choose a shorter lifetime, or renew the CA.",
   ],
+  [
+    /^permission denied: .* for (\S+?)[;,] .*control group approval/,
+    "NAME needs an approval, which a move, a copy or a restore cannot wait for. Use a token that needs none, such as a root token.",
+  ],
   [/^Not found\.$/, "This item was not found. It may have been deleted."],
   [/^permission denied$/, "You do not have permission to do this."],
 ];

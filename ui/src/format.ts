@@ -49,9 +49,9 @@ export const formatTimeAgo = (time: string): string =>
   -secondsUntil(time) < 60 ? "just now" : `${formatDuration(-secondsUntil(time))} ago`;
 
 /** Return a sentence that says who can restore a deleted item and for how long. */
-export function describeRetention(retentionSeconds = 0, mayRestore = false): string {
+export function describeRetention(retentionSeconds = 0, mayRestore = false, item = "it"): string {
   if (!retentionSeconds) return "This cannot be undone.";
-  return `${mayRestore ? "You" : "An administrator"} can restore it within ${formatDuration(retentionSeconds)}.`;
+  return `${mayRestore ? "You" : "An administrator"} can restore ${item} within ${formatDuration(retentionSeconds)}.`;
 }
 
 /** Format a timestamp in local time, or a plain date without time zone conversion. Returns "" if it is invalid. */

@@ -56,6 +56,10 @@ test.each([
 
 test.each([
   ["check-and-set parameter did not match the current version", "was not saved"],
+  [
+    "permission denied: this request requires the capability create for secret/data/a; This operation requires control group approval: send it as a separate request.",
+    "a restore cannot wait for",
+  ],
   ['1 error occurred:\n\t* invalid entity ID "1f3c"\n\n', "no longer exists"],
   [
     "cannot satisfy request, as TTL would result in notAfter of 2028-01-01T00:00:00Z that is beyond the expiration of the CA certificate at 2027-06-15T12:00:00Z: request a shorter ttl",

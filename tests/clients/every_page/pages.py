@@ -13,6 +13,7 @@ ADDRESSES = {
     "approve/": [("{request_a}", "{request_b}")],
     "authority/": [("pki/", "pki2/")],
     "deleted/": [("secret/", "team/")],
+    "encryption/": [("transit/first", "transit/second")],
     "engines/": [
         ("secret/secret/", "secret/team/"),
         ("secret/totp/", "secret/ssh/"),
@@ -28,9 +29,15 @@ ADDRESSES = {
     "share/": [("secret/wifi", "secret/bank")],
 }
 PAIRS = [(route + first, route + second) for route, pairs in ADDRESSES.items() for first, second in pairs]
-PAGES = [route for route in ADDRESSES if not route.endswith("/")] + [
-    address for pair in PAIRS for address in (pair if pair[0].startswith(("engines/", "setup/")) else pair[:1])
-]
+PAGES = (
+    [route for route in ADDRESSES if not route.endswith("/")]
+    + [
+        address
+        for pair in PAIRS
+        if not pair[0].startswith("encryption/")  # the same page as without a key
+        for address in (pair if pair[0].startswith(("engines/", "setup/")) else pair[:1])
+    ]
+)
 
 _HELD = """path "secret/data/*" {
   capabilities = ["read"]

@@ -52,6 +52,7 @@ def test_a_dialog_above_a_result_is_current(ui):
     ui.open("share/secret/bank", "Create link")
     ui.probe("press", "Share with a user or group")
     ui.probe("press", "Remove the access of children (group) to secret/bank")
+    ui.probe("press", "Remove access")
     assert not any(name.startswith("Remove") for name in ui.probe("buttons"))
     ui.probe("press", "Close")
     assert "It works only once" in text(ui)

@@ -1,4 +1,5 @@
 import type { JSX } from "preact";
+import { ApprovalRequiredError } from "../api";
 import { reloadIfOutdated } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { showToast } from "../components/toast";
@@ -51,13 +52,17 @@ export function DeleteSelectedButton({ kv, names, seen, mayDeleteMetadata, mayRe
       }
       showToast(`${count} deleted.`, allVersions && mayRestore ? undo : undefined);
     } catch (error) {
-      showToast(`${names.length - deletedCount} of ${count} could not be deleted: ${errorText(error as Error)}`);
+      const advice =
+        error instanceof ApprovalRequiredError ? " To get a link for that, delete each from its own page." : "";
+      showToast(
+        `${names.length - deletedCount} of ${count} could not be deleted: ${errorText(error as Error)}${advice}`,
+      );
       reloadIfOutdated(error);
     }
     onDone();
   };
   const retentionNote = allVersions
-    ? describeRetention(kv.retentionSeconds, mayRestore)
+    ? describeRetention(kv.retentionSeconds, mayRestore, names.length > 1 ? "them" : "it")
     : kv.versioned
       ? "You can restore each secret from its page."
       : "This cannot be undone.";
