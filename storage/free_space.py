@@ -11,7 +11,6 @@ from typing import NamedTuple, Self
 from ..common.host.paths import list_directory
 from ..framework.storage import Physical
 from .listing import prefix_end
-from .raft.log.wal import SEGMENT_BYTES, SEGMENT_PATTERN, UNUSED_SEGMENT_NAMES
 from .table import RAFT_STATE_PATTERN, VALUE_SIZE, connect
 
 _PREFIX_SIZE_SQL = f"SELECT total(length(k) + {VALUE_SIZE}) FROM kv WHERE k >= ? AND k < ?"  # noqa: S608 - a constant
@@ -43,10 +42,15 @@ class LocalFiles(NamedTuple):
 
     def usage(self) -> Usage:
         disk = shutil.disk_usage(self.directory)
-        patterns = () if self.file else (SEGMENT_PATTERN, *UNUSED_SEGMENT_NAMES)
-        segments = [file for pattern in patterns for file in list_directory(self.directory, pattern)]
-        spare_bytes = SEGMENT_BYTES if len(segments) > 1 else 0
+        spare_bytes = 0 if self.file else self._spare_log_bytes()
         return Usage(disk.total, disk.free + spare_bytes, self._database().stat().st_size)
+
+    def _spare_log_bytes(self) -> int:
+        from .raft.log.wal import SEGMENT_BYTES, SEGMENT_PATTERN, UNUSED_SEGMENT_NAMES  # A dev server needs no Raft.
+
+        patterns = (SEGMENT_PATTERN, *UNUSED_SEGMENT_NAMES)
+        segments = [file for pattern in patterns for file in list_directory(self.directory, pattern)]
+        return SEGMENT_BYTES if len(segments) > 1 else 0
 
     def reusable_bytes(self) -> int:
         """Return the size of the database's unused pages. SQLite fills them again, but never shrinks the file."""

@@ -317,5 +317,6 @@ async def test_keys_in_another_account_are_listed_when_their_role_is_deleted(
     del engine.amazon.iam.users[user]
     if is_other_account:
         monkeypatch.setattr(engine.amazon.iam.users["caveau"], "account_id", "999999999999")
+    engine.server.clock.advance(60)  # Until then, IAM may only be slow to show the key.
     await engine("delete", "static-roles/app")
     assert await abandoned_names(engine) == [f"app {key}"] * is_other_account

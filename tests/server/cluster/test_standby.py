@@ -98,6 +98,7 @@ async def test_writes_succeed_during_a_leadership_transfer(two, monkeypatch, end
     for node in two.nodes:
         raft = SimpleNamespace(engine=node.engine, remove=change, demote=change)
         monkeypatch.setattr(node.core, "raft", raft)
+        monkeypatch.setattr(node.core.restore_hold, "_members", list)  # The stand-in has no configuration.
     async with serving(standby) as first, serving(standby) as second, asyncio.TaskGroup() as tasks:
         writes = [tasks.create_task(first.request("POST", "/v1/kv-v2/data/a", {"data": {}}))]
         await proposed.wait()

@@ -39,7 +39,8 @@ async def fill(server, *, deletes):
 
 
 async def test_the_recycle_bin_is_reported_in_time_and_can_be_purged(server, tmp_path):
-    with small_disk(tmp_path, 26 << 20) as free_bytes:
+    # A smaller disk can fill with Raft's log and buffer before the database has the deleted secrets.
+    with small_disk(tmp_path, 44 << 20) as free_bytes:
         listed = await fill(server, deletes=True)
         assert (listed[0], listed[-2]) == (False, True)
         assert "kv-v2/deleted/" in causes(server)[0]

@@ -149,3 +149,15 @@ async def test_a_lockdown_completes_and_names_the_hold(copy):
     response = await server.call("update", started.data["verification_path"], share)
     assert HOLD in str((response.warnings, response.data))
     assert copy.engine.users == {}
+
+
+async def test_a_hold_that_has_ended_meanwhile_does_not_keep_a_namespace(copy, monkeypatch):
+    server = copy.server
+    await server.call("update", "sys/namespaces/a")
+    (namespace,) = server.core.namespaces.tree.live.values()
+    tenant = await server.core.namespaces.tenant(namespace)
+    await mount(server, tenant=tenant)
+    await server.call("read", "a/db/creds/web")
+    monkeypatch.setattr(tenant.revocations, "_is_held", lambda: asyncio.sleep(0, False))  # the first probe found nobody
+    await server.call("delete", "sys/namespaces/a")
+    await eventually(lambda: namespace.id not in server.core.namespaces.tree.live)

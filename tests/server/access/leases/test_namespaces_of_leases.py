@@ -107,7 +107,7 @@ async def test_a_deletion_that_revokes_everything_raises_no_problem(server):
 
 
 async def test_abandoned_credentials_are_listed_until_they_are_dismissed(server, monkeypatch):
-    monkeypatch.setattr(abandoned, "_NAME_FIELDS", ("user",))
+    monkeypatch.setattr("caveau.server.access.leases.lease._NAME_FIELDS", ("user",))
     await server.call("update", "team/auth/token/create", {"policies": ["default"]})  # A token is no such credential.
     ids = [await issue_lease(server, "team/db/creds/web") for _ in range(12)]
     server.users.broken = "connection refused"
