@@ -35,10 +35,15 @@ def run_editor(command: list[str], file: Path) -> None:
     No signal stops this process in the meantime, so that the caller can still delete the file.
     """
     editor: subprocess.Popen[bytes] | None = None
+    pending: list[int] = []
 
     def forward(number: int, _: object) -> None:
         # The terminal sends Ctrl-C to the editor too, which may use it as an ordinary key.
-        if editor is not None and signal.Signals(number).name in ("SIGTERM", "SIGHUP"):
+        if signal.Signals(number).name not in ("SIGTERM", "SIGHUP"):
+            return
+        if editor is None:  # The editor can be running before Popen has returned.
+            pending.append(number)
+        else:
             editor.send_signal(number)
 
     numbers = [number for number in signal.Signals if number.name in ("SIGINT", "SIGQUIT", "SIGTERM", "SIGHUP")]
@@ -48,6 +53,8 @@ def run_editor(command: list[str], file: Path) -> None:
         output = None if os.isatty(1) else 2
         arguments = [shutil.which(command[0]) or command[0], *command[1:], str(file)]
         editor = subprocess.Popen(arguments, stdout=output)  # noqa: S603 - the user has chosen the editor
+        for number in pending:
+            editor.send_signal(number)
         code = editor.wait()
     except OSError as error:
         raise CommandError(f"Cannot run the editor {command[0]}: {error.strerror}", 1) from None
