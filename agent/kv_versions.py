@@ -24,10 +24,7 @@ def version_of(metadata: dict[str, Any]) -> Version:
 
 
 def continues(held: Version, offered: Version) -> bool:
-    """Return whether a server that is not rolled back has seen the ``held`` version.
-
-    That is unknown without versions, and for a secret that was created anew, perhaps because a restore had lost it.
-    """
+    """Return whether ``offered`` can be the ``held`` version or a successor, judging by their numbers."""
     return held.number > 0 and (offered == held or offered.number > held.number)
 
 

@@ -24,7 +24,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from ..agent.kv_versions import Version, continues, surplus_copies
+from ..agent.kv_versions import Version, surplus_copies
 from ..cli import values
 from ..cli.machines.credentials import OFFLINE_DIRECTORY, SET_ASIDE_DIRECTORY, MachineCredential, former_credentials
 from ..common.host.files import sync_path, write_private
@@ -51,8 +51,8 @@ class OfflineCopies:
             return Version(*json.loads(self._version_file(path).read_bytes()))
         return Version()
 
-    def save(self, path: str, fields: dict[str, Any], version: Version, *, is_rolled_back: bool = False) -> None:
-        """Replace a copy. The old one is set aside, unless the server has seen its version."""
+    def save(self, path: str, fields: dict[str, Any], version: Version, *, is_seen: bool = False) -> None:
+        """Replace a copy. The old one is set aside, unless its version ``is_seen`` in the server's history."""
         file, plaintext = self._file(path), values.to_compact_json(fields).encode(errors="surrogatepass")
         self._directory.mkdir(mode=0o700, exist_ok=True)
         self._aside.mkdir(mode=0o700, exist_ok=True)  # A denial must also take effect on a full disk.
@@ -61,7 +61,7 @@ class OfflineCopies:
         if self._has_content(file, path, plaintext):
             os.utime(file)
         else:
-            if is_rolled_back or not continues(self.version(path), version):
+            if not is_seen:
                 self._move_aside(file)
             self._write(file, path, plaintext)
         if version != self.version(path):

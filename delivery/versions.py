@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from typing import Any
 
 from ..agent.held_secret import SecretNotFound
 from ..agent.kv_versions import Version, version_of
 from ..cli.client import APIError, Client
 from .reading import Mount, read_fields
+
+
+class History(Enum):
+    """What the server knows of the version that a host holds. Unless it is ``SEEN``, that may be the only copy."""
+
+    SEEN = auto()
+    LOST = auto()
+    """The server's values are older, or were edited from older ones."""
+    UNKNOWN = auto()
+    """The secret has no versions, was created anew, or no longer shows that version."""
 
 
 def read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -22,10 +33,17 @@ def read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[
     return {}, {}
 
 
-def is_rolled_back(client: Client, mount: Mount, path: str, held: Version, offered: Version) -> bool:
+def history_of(client: Client, mount: Mount, path: str, held: Version, offered: Version) -> History:
     """An edit after a restore has a new time, but its other fields are old, so the secret's history decides."""
-    if 1 < offered.number <= held.number:
-        return offered != held
-    if 0 < held.number < offered.number and (metadata := read_version(client, mount, path, held.number)[1]):
-        return version_of(metadata) != held
-    return offered.created < held.created  # A secret that was created anew has inherited no fields.
+
+    def version(number: int) -> Version:
+        return offered if offered.number <= number else version_of(read_version(client, mount, path, number)[1])
+
+    if not held.number:
+        return History.UNKNOWN
+    if (counterpart := version(held.number)) == held:
+        return History.SEEN
+    if offered.number and not counterpart.number:
+        return History.LOST if offered.created < held.created else History.UNKNOWN
+    # A secret that was created anew has inherited no fields.
+    return History.UNKNOWN if version(1).created > held.created else History.LOST

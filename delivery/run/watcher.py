@@ -20,7 +20,7 @@ from ...common.backoff import Backoff
 from ..offline_copies import OfflineCopies
 from ..reading import Mount, denial_advice, find_mount, read_fields
 from ..session import RENEWAL_THRESHOLD, LoginDenied, MachineSession, Session
-from ..versions import is_rolled_back
+from ..versions import History, history_of
 
 _log = logging.getLogger("caveau.agent.run")
 _BACKOFF = Backoff(0.25, 60.0)
@@ -117,8 +117,8 @@ class Watcher:
         mount = self._mounts[path]
         fields, metadata, response = read_fields(client, mount, path)
         version = version_of(metadata)
-        is_older = self._is_rolled_back(client, path, version)
-        newer = self._newer_copy(path, fields) if is_older else None
+        history = self._history(client, path, version)
+        newer = self._newer_copy(path, fields) if history is History.LOST else None
         self._held[path] = held = HeldSecret.from_response(
             response,
             fields if newer is None else newer,
@@ -129,12 +129,12 @@ class Watcher:
         ).replacing(held)
         if newer is None:
             self._outdated.discard(path)
-            self._update_copy(path, fields, version, is_older)
+            self._update_copy(path, fields, version, history)
 
-    def _is_rolled_back(self, client: Client, path: str, offered: Version) -> bool:
+    def _history(self, client: Client, path: str, offered: Version) -> History:
         if not (self._keeps_copies and (copies := self._copies())):
-            return False
-        return is_rolled_back(client, self._mounts[path], path, copies.version(path), offered)
+            return History.UNKNOWN
+        return history_of(client, self._mounts[path], path, copies.version(path), offered)
 
     def _newer_copy(self, path: str, fields: dict[str, Any]) -> dict[str, Any] | None:
         """Return the offline copy, whose version the server has lost, if it differs from the server's ``fields``."""
@@ -146,7 +146,7 @@ class Watcher:
                 return copied
         return None
 
-    def _update_copy(self, path: str, fields: dict[str, Any], version: Version, is_older: bool) -> None:
+    def _update_copy(self, path: str, fields: dict[str, Any], version: Version, history: History) -> None:
         if not (copies := self._copies()):
             return
         with self._logging_copy_errors():
@@ -156,8 +156,10 @@ class Watcher:
                 copies.set_aside(path)
             else:
                 held = copies.version(path)
-                copies.save(path, fields, version, is_rolled_back=is_older)
-                if held.number and (is_older or not continues(held, version)) and (advice := self._advice(path)):
+                copies.save(path, fields, version, is_seen=history is History.SEEN)
+                # A version that was pruned is no reason for a warning, because every rotation can cause that.
+                is_gone = history is History.LOST or (held.number and not continues(held, version))
+                if is_gone and (advice := self._advice(path)):
                     _log.warning("the server no longer has the version %d of %s.%s", held.number, path, advice)
 
     def _retire_copy(self, client: Client, path: str, error: Exception) -> None:
@@ -168,7 +170,7 @@ class Watcher:
         with suppress(ClientError):
             if isinstance(error, SecretNotFound) and (mount := self._mounts[path]).version == 2:
                 held, deleted = copies.version(path), version_of(error.metadata)
-                is_deleted = continues(held, deleted) and not is_rolled_back(client, mount, path, held, deleted)
+                is_deleted = history_of(client, mount, path, held, deleted) is History.SEEN
         with self._logging_copy_errors():
             if is_deleted:
                 copies.delete(path)

@@ -16,8 +16,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ...agent.kv_versions import Version, continues
+from ...agent.kv_versions import Version
 from ...cli import dotenv, terminal
+from ..versions import History
 from .command_files import compose_inputs, require_trusted_commands
 from .compose import copies
 from .compose.client import Compose
@@ -189,8 +190,11 @@ def _may_lose_values(change: Change, state: State, secrets: Mapping[str, Fetched
     """Return whether the file's old values may be unknown to the server, although it shows no sign of a restore."""
     if change.file.is_certificate or not change.old or change.old.data == change.new.data:
         return False
-    versions = ((state.versions.get(path, Version()), secrets[path].version) for path in change.file.secrets)
-    return any(not offered.number or (held.number and not continues(held, offered)) for held, offered in versions)
+    return any(
+        secrets[path].history is not History.SEEN
+        for path in change.file.secrets
+        if not secrets[path].version.number or state.versions.get(path, Version()).number
+    )
 
 
 def _added_names(state: State, news: Sequence[Change]) -> list[str]:

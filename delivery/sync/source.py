@@ -23,7 +23,7 @@ from ...common.host.files import write_private
 from ..offline_copies import OfflineCopies
 from ..reading import Mount, find_mount, read_fields
 from ..session import LoginDenied, MachineSession
-from ..versions import is_rolled_back, read_version
+from ..versions import History, history_of, read_version
 from .errors import Diagnosis, Outage, ProjectError, Reason
 from .project import CERTIFICATE_FIELDS, FILE_NAME, MAX_NAME_LENGTH, certificate_names
 from .state import State
@@ -37,11 +37,15 @@ _T = TypeVar("_T")
 
 
 class Fetched(NamedTuple):
-    """``is_rolled_back`` means that the server has lost the delivered version, so the host may have the only copy."""
+    """``history`` is what the server knows of the delivered version."""
 
     fields: dict[str, Any]
     version: Version
-    is_rolled_back: bool
+    history: History
+
+    @property
+    def is_rolled_back(self) -> bool:
+        return self.history is History.LOST
 
 
 class _Receipt(NamedTuple):
@@ -194,7 +198,7 @@ class Source:
         fields, metadata, _ = read_fields(client, mount, path)
         self._mounts[path] = mount
         offered = version_of(metadata)
-        return Fetched(fields, offered, is_rolled_back(client, mount, path, held, offered))
+        return Fetched(fields, offered, history_of(client, mount, path, held, offered))
 
     def _call(self, request: Callable[[Client], _T]) -> _T:
         try:

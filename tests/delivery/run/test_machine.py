@@ -416,3 +416,22 @@ def test_a_removed_version_with_the_copys_number_does_not_hide_a_restore(host_of
         host.as_owner("kv", "patch", "secret/app", f"OTHER={number}")
     host.as_owner("kv", removal, "-versions=2", "secret/app")
     assert host.caveau("exec", *PRINT).stdout == "newer\n"
+
+
+@pytest.mark.parametrize("max_versions", [1, 10])
+def test_a_copy_is_set_aside_only_if_the_server_cannot_show_its_version(host, max_versions):
+    host.as_owner("kv", "metadata", "put", f"-max-versions={max_versions}", "secret/app")
+    host.as_owner("kv", "patch", "secret/app", "PW=rotated")
+    result = host.caveau("exec", *PRINT)
+    assert (result.stdout, result.stderr) == ("rotated\n", "")
+    assert json.loads(host.caveau("machine", "set-aside", "secret/app").stdout or "{}") == (
+        {"PW": PASSWORD} if max_versions == 1 else {}
+    )
+
+
+def test_a_secret_that_was_created_anew_and_edited_is_not_taken_for_a_restore(host):
+    host.as_owner("kv", "metadata", "delete", "secret/app")
+    for value in ("anew", "edited"):
+        host.as_owner("kv", "put", "secret/app", f"PW={value}")
+    assert host.caveau("exec", *PRINT).stdout == "edited\n"
+    assert json.loads(host.caveau("machine", "set-aside", "secret/app").stdout) == {"PW": PASSWORD}

@@ -187,7 +187,7 @@ def test_edits_after_a_restore_do_not_bring_back_the_other_fields(host):
 def test_a_rotation_arrives_although_the_delivered_version_was_removed(host, removal):
     host.caveau("kv", *removal.split(), "secret/nas/app")
     host.rotate("hunter2")
-    host.sync()
+    assert ("Saved the previous .env" in host.sync()) is ("max-versions" in removal)  # It could hide a restore.
     assert files_with("hunter2") == 3
 
 
