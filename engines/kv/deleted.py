@@ -45,10 +45,9 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
             return False
         if seconds := self.context.system.keep_deleted_for() if self.context.system else 0:
             await self._retain(req.storage, path, secret, int(self.clock.time() + seconds))
-            for retained in await recycle_bin.surplus(req.storage, path):
-                # Otherwise, a new editor could purge earlier secrets by deleting their own at the same path.
-                if not predates_grant(retained, req.subrequests(), deleted_access.PURGE):
-                    await self._remove(req.storage, retained)
+            is_protected = partial(predates_grant, caller=req.subrequests(), needed=deleted_access.PURGE)
+            for retained in await recycle_bin.add_to_series(req.storage, path, is_protected):
+                await self._remove(req.storage, retained)
         elif abandoned := await _partial_copy(req.storage, path):
             await self._remove(req.storage, abandoned)
         self.remove_secret(req.storage, path, secret)

@@ -5,13 +5,15 @@
     deleted-versions/<path>/<number>            the data of a version of the secret at position 0
     deleted-versions/<path>/<position>.<number> the same for any other position
 
-A secret keeps its position, so a later deletion moves only its record, however large its history is. A path keeps
-its oldest deleted secret, which a runaway job must not push out, and its newest ones.
+A secret keeps its position, so a later deletion moves only its record, however large its history is.
+
+A *series* keeps its oldest deleted secret, which a runaway job must not push out, and its newest ones. A caller who may
+not purge the current series of a path begins the next, so that their deletions never displace what they cannot see.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -21,7 +23,7 @@ from .records import Secret
 
 LATEST_PREFIX = "deleted/"
 _EARLIER_PREFIX, _VERSION_PREFIX = "deleted-earlier/", "deleted-versions/"
-_MAX_NEWEST = 9  # deleted secrets of one path, besides the oldest
+_MAX_NEWEST = 9  # deleted secrets of one series, besides the oldest
 _MICROSECONDS = 1_000_000
 
 
@@ -37,18 +39,18 @@ class Retained(NamedTuple):
     position: int = 0
     is_partial: bool = False
     deleted_micros: int = 0
+    series: int = 0
 
     @classmethod
     def decode(cls, path: str, raw: bytes) -> Retained:
         header, _, secret = raw.partition(b"\n")
-        until, position, is_partial, deleted_micros = (*map(int, header.split()), 0, 0, 0)[:4]
-        return cls(path, Secret.decode(secret), until, position, bool(is_partial), deleted_micros)
+        until, position, is_partial, deleted_micros, series = (*map(int, header.split()), 0, 0, 0, 0)[:5]
+        return cls(path, Secret.decode(secret), until, position, bool(is_partial), deleted_micros, series)
 
     def encode(self) -> bytes:
         """Return a line of numbers, and then the metadata."""
-        return (
-            b"%d %d %d %d\n" % (self.until, self.position, self.is_partial, self.deleted_micros) + self.secret.encode()
-        )
+        numbers = self.until, self.position, self.is_partial, self.deleted_micros, self.series
+        return b"%d %d %d %d %d\n" % numbers + self.secret.encode()
 
     @property
     def deleted_at(self) -> float:
@@ -109,9 +111,16 @@ async def paths_in(storage: ReadView, folder: str) -> AsyncIterator[str]:
                 yield folder + name
 
 
-async def surplus(storage: ReadView, path: str) -> list[Retained]:
-    """Return the deleted secrets of a path that exceed its limit."""
-    return (await all_at(storage, path))[1:-_MAX_NEWEST]
+async def add_to_series(storage: View, path: str, is_protected: Callable[[Retained], bool]) -> list[Retained]:
+    """Assign the latest deleted secret of a path to a series, and return those that now exceed its limit."""
+    *earlier, newest = await all_at(storage, path)
+    number = earlier[-1].series if earlier else 0
+    series = [each for each in earlier if each.series == number]
+    if any(map(is_protected, series)):
+        number, series = number + 1, []
+    if number:
+        save_latest(storage, newest._replace(series=number))
+    return [*series, newest][1:-_MAX_NEWEST]
 
 
 async def rename(storage: View, old: str, new: str) -> None:

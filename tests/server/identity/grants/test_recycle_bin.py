@@ -207,7 +207,8 @@ async def test_a_new_editors_deletions_displace_only_their_own(server, ann):
 
     assert await earlier_deletions(None, 3) == 2
     await server.grant("ann", EDITOR)
-    assert await earlier_deletions(ann, 12) == 3 + 8
+    assert await earlier_deletions(ann, 12) == 3 + 9
+    assert await earlier_deletions(None, 12) == 3 + 9
 
 
 async def test_grants_in_a_disabled_mount_are_not_hidden(server, ann):
