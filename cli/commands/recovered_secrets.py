@@ -9,7 +9,7 @@ from ...common.text import printable
 from ..client import APIError, Client
 from ..errors import CommandError
 from ..invocation import Invocation
-from .kv_mount import lookup_mount
+from .kv_mount import KvLocation, lookup_mount
 
 _DEFAULT_MAX_VERSIONS = 10
 
@@ -17,12 +17,14 @@ _DEFAULT_MAX_VERSIONS = 10
 def write_recovered(run: Invocation, secrets: Iterable[tuple[str, str, dict[str, Any]]]) -> None:
     """Write each secret, given as its KV version, API path and data. Raises CommandError if any was skipped."""
     skipped = []
-    for kv_version, path, data in secrets:
-        with run.on_error(f"Error writing data to {path}"):
-            if not run.flags.get_bool("force") and _may_destroy_value(run.client, kv_version, path, data):
+    for kv_version, former_path, data in secrets:
+        with run.on_error(f"Error writing data to {former_path}"):
+            location = _current_location(run.client, kv_version, former_path)
+            path = location.path("data")
+            if not run.flags.get_bool("force") and _may_destroy_value(run.client, location, data):
                 skipped.append(path)
                 continue
-            if kv_version == "2":
+            if location.version == 2:
                 _write_version(run.client, path, data)
             else:
                 run.client.write(path, data)
@@ -36,24 +38,30 @@ def write_recovered(run: Invocation, secrets: Iterable[tuple[str, str, dict[str,
         )
 
 
-def _may_destroy_value(client: Client, kv_version: str, path: str, data: dict[str, Any]) -> bool:
+def _current_location(client: Client, kv_version: str, path: str) -> KvLocation:
+    """The mount may have been upgraded or replaced since the snapshot."""
+    mount, version = lookup_mount(client, path)
+    key = path.removeprefix(f"{mount}/")
+    return KvLocation(mount, key.removeprefix("data/") if kv_version == "2" else key, version)
+
+
+def _may_destroy_value(client: Client, location: KvLocation, data: dict[str, Any]) -> bool:
     try:
-        current = _read(client, path)
-        if kv_version != "2":
+        current = _read(client, location.path("data"))
+        if location.version != 2:
             return bool(current) and current != data
-        return bool(current) and current.get("data") != data and _prunes_last_value(client, path)
+        return bool(current) and current.get("data") != data and _prunes_last_value(client, location)
     except APIError as error:
         if error.status != 403:
             raise
         return True
 
 
-def _prunes_last_value(client: Client, path: str) -> bool:
+def _prunes_last_value(client: Client, location: KvLocation) -> bool:
     """Return whether another version would displace the newest one that can still be read or undeleted."""
-    mount = lookup_mount(client, path)[0]
-    metadata = _read(client, f"{mount}/metadata/{path.removeprefix(f'{mount}/data/')}")
+    metadata = _read(client, location.path("metadata"))
     # The higher limit applies, and 0 means that none is set.
-    limit = max(each.get("max_versions") or 0 for each in (metadata, _read(client, f"{mount}/config")))
+    limit = max(each.get("max_versions") or 0 for each in (metadata, _read(client, f"{location.mount}/config")))
     versions = [int(number) for number, each in (metadata.get("versions") or {}).items() if not each.get("destroyed")]
     return bool(versions) and max(versions) + (limit or _DEFAULT_MAX_VERSIONS) <= metadata["current_version"] + 1
 

@@ -223,23 +223,21 @@ def test_a_snapshot_of_a_server_with_auto_unseal_needs_its_configuration(caveau,
     assert caveau("operator", "raft", "snapshot", "recover", *flags, str(snapshot), "kv-v2/app").out == "before"
 
 
-@pytest.mark.parametrize(
-    ("path", "api_path", "body"),
-    [
-        ("plain/a/b", "/v1/plain/a/b", {"user": "me", "number": 1.5}),
-        ("kv-v2/app", "/v1/kv-v2/data/app", {"data": {"value": "before"}}),
-    ],
-)
-def test_a_secret_from_a_snapshot_can_be_written_to_the_server(caveau, files, path, api_path, body):
-    with serving(StubResponse(204)) as stub:
-        result = caveau(
-            "operator", "raft", "snapshot", "recover", "-write", "-force", f"-address={stub.address}",
-            f"-keys-file={files.keys}", str(files.older), path,
-        )  # fmt: skip
-    assert (result.code, result.err) == (0, "")
-    assert result.out == f"Success! Data of the snapshot written to: {api_path.removeprefix('/v1/')}\n"
-    (request,) = stub.requests
-    assert (request.method, request.path, request.body) == ("PUT", api_path, body)
+@pytest.fixture
+def live(monkeypatch):
+    with Server() as server:
+        for name, value in server.environment.items():
+            monkeypatch.setenv(name, value)
+        yield server
+
+
+@pytest.mark.parametrize("mount_type", ["kv", "kv-v2"])
+def test_a_secret_is_written_back_to_either_version_of_its_mount(caveau, files, live, mount_type):
+    command = "operator", "raft", "snapshot", "recover", "-write", f"-keys-file={files.keys}", str(files.older)
+    for path, field, value in (("plain/a/b", "number", "1.5"), ("kv-v2/app", "value", "before")):
+        live.write(f"sys/mounts/{path.partition('/')[0]}", {"type": mount_type})
+        result = caveau(*command, path)
+        assert (result.code, result.err, caveau("kv", "get", f"-field={field}", path).out) == (0, "", value)
 
 
 def test_only_force_replaces_a_value_that_the_server_would_not_keep(caveau, files, monkeypatch):
@@ -275,17 +273,13 @@ def test_only_force_replaces_a_value_that_the_server_would_not_keep(caveau, file
         assert recover("kv-v2/app").code == 2
 
 
-def test_a_secret_that_requires_cas_can_be_written_back(caveau, files):
-    present = {"data": {"data": {"value": "now"}, "metadata": {"version": 7}}}
-    with serving(
-        StubResponse(400, {"errors": ["check-and-set"]}), StubResponse(200, present), StubResponse(204)
-    ) as stub:
-        result = caveau(
-            "operator", "raft", "snapshot", "recover", "-write", "-force", f"-address={stub.address}",
-            f"-keys-file={files.keys}", str(files.older), "kv-v2/app",
-        )  # fmt: skip
-    assert (result.code, result.err) == (0, "")
-    assert stub.requests[-1].body == {"data": {"value": "before"}, "options": {"cas": 7}}
+def test_a_secret_that_requires_cas_can_be_written_back(caveau, files, live):
+    live.write("sys/mounts/kv-v2", {"type": "kv-v2"})
+    live.write("kv-v2/data/app", {"data": {"value": "now"}})
+    live.write("kv-v2/metadata/app", {"cas_required": True})
+    command = "operator", "raft", "snapshot", "recover", "-write", f"-keys-file={files.keys}"
+    assert caveau(*command, str(files.older), "kv-v2/app").code == 0
+    assert caveau("kv", "get", "-field=value", "kv-v2/app").out == "before"
 
 
 @pytest.mark.parametrize(
@@ -297,13 +291,15 @@ def test_a_secret_that_requires_cas_can_be_written_back(caveau, files):
         ("team/kv/", ["team/kv/app"]),
     ],
 )
-def test_a_folder(caveau, files, folder, names):
+def test_a_folder(caveau, files, live, folder, names):
     command = ("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}")
     assert json.loads(caveau(*command, "-format=json", str(files.older), folder).out) == names
-    with serving(*[StubResponse(204)] * len(names)) as stub:
-        result = caveau(*command, "-write", "-force", f"-address={stub.address}", str(files.older), folder)
-    assert (result.code, result.err) == (0, "")
-    assert [request.path for request in stub.requests] == [f"/v1/{name}" for name in names]
+    live.write("sys/namespaces/team", {})
+    for mount, kind in (("sys/mounts/plain", "kv"), ("sys/mounts/kv-v2", "kv-v2"), ("team/sys/mounts/kv", "kv")):
+        live.write(mount, {"type": kind})
+    result = caveau(*command, "-write", str(files.older), folder)
+    assert (result.code, [line.split()[-1] for line in result.out.splitlines()]) == (0, names)
+    assert all(caveau("read", name).code == 0 for name in names)
 
 
 @pytest.mark.slow
