@@ -7,8 +7,8 @@ An *instance* is a server or cluster with its own storage. Its ID is in ``sys/he
 restored. The data also names the instance that it is from, with its addresses. If the two IDs differ, the active node
 watches those addresses until no other instance has responded there for an hour.
 
-A copy of the files has the ID too. The instance therefore records its site (see ``site.py``), and a server that finds
-itself elsewhere takes a new ID. If it has only moved, it finds nobody else at the old addresses.
+A copy of the files or of the database has the ID too. The instance therefore records its site (see ``site.py``),
+and a server that finds itself elsewhere takes a new ID. If it has only moved, it finds nobody at the old addresses.
 """
 
 from __future__ import annotations
@@ -32,7 +32,6 @@ from ...framework.concurrency import tasks
 from ...framework.problems import Problems
 from ...framework.stored_record import StoredRecord, later_field
 from ...framework.toolkit.intact_reads import get_intact
-from ...storage.repair.location import Location
 from ...storage.store import Store
 from ..config.public_address import ADDRESS_KEY, PublicAddress
 from ..config.settings import Setting
@@ -63,7 +62,7 @@ class OwnInstance(StoredRecord):
     """For how long the probes have failed. Downtime and jumps of the clock say nothing about the original, so this
     counts probes, and is stored so that restarts cannot prolong the hold forever."""
     site: str = later_field("", ignorable=True)
-    """Where the files of the last active node were."""
+    """Where the data of the last active node was."""
     members: tuple[str, ...] = later_field((), ignorable=True)
     """The Raft addresses of the cluster when that node became active."""
 
@@ -85,11 +84,11 @@ class RestoreHold:
         current: CurrentValues,
         clock: Clock,
         problems: Problems,
-        location: Location | None,
+        physical: object,
         members: Callable[[], Collection[str]],
     ) -> None:
         """``members`` returns the addresses in the Raft configuration, if there is one."""
-        self._location, self._members = location, members
+        self._physical, self._members = physical, members
         self._setting, self._current, self._clock, self._problems = setting, current, clock, problems
         self._instance = OwnInstance()
         self._store: Store | None = None
@@ -130,7 +129,7 @@ class RestoreHold:
         await tasks.cancel_and_wait(self._task)  # an earlier hold stays in effect, for the jobs that are still running
         stored = {key: await get_intact(store, key) for key in (INSTANCE_KEY, ORIGIN_KEY)}
         instance = OwnInstance.load(raw) if (raw := stored[INSTANCE_KEY]) else OwnInstance(str(uuid.uuid4()))
-        site = await asyncio.to_thread(site_of, self._location) if self._location else ""
+        site = await site_of(self._physical)
         members = tuple(sorted(self._members()))
         self._has_new_id = stored[INSTANCE_KEY] is not None and _has_moved(instance, site, members)
         if raw := stored[ORIGIN_KEY]:

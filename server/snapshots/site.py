@@ -1,29 +1,47 @@
-"""Identifies where a store's files are, so that a server notices that it runs on a copy of them."""
+"""Identifies where a store's data is, so that a server notices that it runs on a copy of it."""
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import socket
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Protocol, runtime_checkable
 
 from ...common.host.paths import exists, list_directory
-from ...storage.repair.location import Location
+from ...storage.repair.location import Location, location_of
 
 _INTERFACES = Path("/sys/class/net")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
-def site_of(location: Location) -> str:
-    """Return a value that differs between two copies that run concurrently, and rarely after a restart. This blocks.
+@runtime_checkable
+class _InDatabase(Protocol):
+    async def database_identity(self) -> Sequence[object]: ...
+
+
+async def site_of(physical: object) -> str:
+    """Return a value that differs between two copies that run concurrently, and rarely after a restart.
 
     A change is only a reason to look for the original, so a needless one does no harm.
     """
+    if location := location_of(physical):
+        parts = await asyncio.to_thread(_directory_identity, location)
+    elif isinstance(physical, _InDatabase):
+        parts = await physical.database_identity()
+    else:
+        return ""
+    return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+
+
+def _directory_identity(location: Location) -> Sequence[object]:
     parts: list[object] = [str(location.path.absolute()), _machine()]
     with suppress(OSError):
         status = location.directory.stat()
         parts += status.st_dev, status.st_ino
-    return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+    return parts
 
 
 def _machine() -> list[str]:

@@ -122,7 +122,7 @@ class Components(LocalServer):
         self.on_public_address: Callable[[], None] = lambda: None  # called after it was loaded or changed
         self.unstored_abandoned: dict[str, bytes] = {}  # the credentials that a restore could not list in its data
         self.restore_hold = RestoreHold(
-            self.instance, self.current, self.clock, self.problems, location_of(physical), self._raft_addresses
+            self.instance, self.current, self.clock, self.problems, physical, self._raft_addresses
         )
         self.schedules = Schedules(lambda: self.snapshots, self.seal, self.metrics, self.restore_hold)
         self.storage_monitor = StorageMonitor(

@@ -33,6 +33,10 @@ from .tables import argument, to_sql
 _log = logging.getLogger(__name__)
 
 _MAX_READ_ATTEMPTS = 3  # for reads, because idle connections in the pool may have broken
+_IDENTITY_QUERY = (
+    "SELECT oid, to_regclass($1::text)::oid, has_function_privilege('pg_control_system()', 'execute')"
+    " FROM pg_database WHERE datname = current_database()"
+)
 
 
 class BaseStore(ABC):
@@ -149,6 +153,13 @@ class BaseStore(ABC):
     async def sizes(self, keys: Sequence[str]) -> dict[str, int]:
         rows = await self._read(self._sizes_sql, [key.encode() for key in keys])
         return {key.decode(): size for key, size in rows}
+
+    async def database_identity(self) -> Sequence[object]:
+        """Return values that differ after a dump was loaded elsewhere, but not after a restart or a failover."""
+        ((*identity, may_read_control_file),) = await self._read(_IDENTITY_QUERY, self._database.name)
+        if may_read_control_file:  # Two new clusters can assign the same OIDs.
+            identity += (await self._read("SELECT system_identifier FROM pg_control_system()"))[0]
+        return identity
 
     async def _read(self, statement: str, *values: object) -> Sequence[Any]:
         """Run a query on a pooled connection and return its rows, retrying if the connection is broken. Raises

@@ -114,7 +114,7 @@ def _exchange(process: subprocess.Popen[bytes], line: bytes) -> dict[str, Any]:
     else:
         raw = process.stdout.readline()
     if not raw:
-        raise StoreError("the snapshot verification process exited unexpectedly")
+        raise StoreError(f"the snapshot verification process exited unexpectedly, with the status {process.wait()}")
     reply: dict[str, Any] = orjson.loads(raw)
     if "error" in reply:
         raise _ERRORS.get(reply["kind"], StoreError)(reply["error"])

@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import field
 from functools import partial
 from typing import Final
 
 from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework.routes import Route
 from ....framework.storage import View
 from ....storage.transaction import on_commit
@@ -23,10 +25,22 @@ _HOLD: Final = (
     "`caveau delete sys/storage/restore-hold`"
 )
 LEASES_REMAIN: Final = f"the request was applied and its tokens are revoked, but their leases remain valid: {_HOLD}"
+LEASES_MAY_REMAIN: Final = (
+    f"the request was applied and its many tokens are revoked, but any leases that they have remain valid: {_HOLD}"
+)
 _MANAGED_ACCOUNTS: Final = frozenset({"static-roles", "static-role", "static-account", "roleset", "library"})
 """Writing one of these can replace the password or the key of an account that the original manages."""
 
-_lease_owners: ContextVar[list[str] | None] = ContextVar("lease_owners", default=None)
+
+@record_class(slots=True)
+class LeaseOwners:
+    """The keys of the tokens with leases that a request has revoked. Those left to a background job are unknown."""
+
+    keys: list[str] = field(default_factory=list)
+    is_incomplete: bool = False
+
+
+_lease_owners: ContextVar[LeaseOwners | None] = ContextVar("lease_owners", default=None)
 
 
 class RevocationHeld(InvalidRequest):
@@ -45,19 +59,24 @@ def removes_credential(route: Route) -> bool:
 
 
 @contextmanager
-def collecting_lease_owners() -> Iterator[list[str]]:
+def collecting_lease_owners() -> Iterator[LeaseOwners]:
     """Collect the keys of the tokens with leases that the block revokes, including in the tasks that it starts."""
-    owners: list[str] = []
-    with _lease_owners.set(owners):
+    with _lease_owners.set(owners := LeaseOwners()):
         yield owners
 
 
 def note_lease_owners(view: View, keys: Sequence[str]) -> None:
     if (owners := _lease_owners.get()) is not None:
-        on_commit(view, partial(owners.extend, keys))
+        on_commit(view, partial(owners.keys.extend, keys))
+
+
+def note_background_revocation() -> None:
+    """Record that a background job deletes some of the tokens that the current request has revoked."""
+    if (owners := _lease_owners.get()) is not None:
+        owners.is_incomplete = True
 
 
 def forget_lease_owners() -> None:
     """Keep the current request from failing, because its response says which leases remain."""
     if (owners := _lease_owners.get()) is not None:
-        owners.clear()
+        owners.keys, owners.is_incomplete = [], False

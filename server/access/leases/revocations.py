@@ -35,7 +35,14 @@ from ..expiry.lease_index import PAGE_SIZE, escape, unescape
 from ..tokens.entry import CUTOFFS
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
 from .abandoned import abandoned_key, abandoned_record, report_abandoned
-from .held import LEASES_REMAIN, RevocationHeld, note_lease_owners
+from .held import (
+    LEASES_MAY_REMAIN,
+    LEASES_REMAIN,
+    LeaseOwners,
+    RevocationHeld,
+    note_background_revocation,
+    note_lease_owners,
+)
 from .lease import (
     DAY_SECONDS,
     EXTERNAL_TIMEOUT_SECONDS,
@@ -107,19 +114,19 @@ class Revocations:
                 if isinstance(entry, LeaseEntry) and self._leases.is_external(entry):
                     raise RevocationHeld
 
-    async def revoke_held_leases_of(self, token_keys: Sequence[str]) -> None:
+    async def revoke_held_leases_of(self, owners: LeaseOwners) -> None:
         """Revoke the leases of revoked tokens if no background job will. Raises RevocationHeld if some must remain."""
-        if not (token_keys and await self._is_held()):
+        if not ((owners.keys or owners.is_incomplete) and await self._is_held()):
             return
         has_remaining = False
-        for key in token_keys:
+        for key in owners.keys:
             async for name in self._token_lease_pointers(key):
                 try:
                     await self._revoke_by_pointer(name, key, is_expiry=False)
                 except RevocationHeld:
                     has_remaining = True
-        if has_remaining:
-            raise RevocationHeld(LEASES_REMAIN)
+        if has_remaining or owners.is_incomplete:
+            raise RevocationHeld(LEASES_REMAIN if has_remaining else LEASES_MAY_REMAIN)
 
     # On request
 
@@ -344,6 +351,7 @@ class Revocations:
             async for _ in self._leases.index.walk(point):
                 count += 1
                 if count > _MAX_SYNC_REVOCATIONS:
+                    note_background_revocation()
                     self._expiry.wake()
                     return False
             await delete()

@@ -25,6 +25,7 @@ from ....storage.store import MAX_ATTEMPTS, Store, Transaction
 from ....storage.transaction import on_commit
 from ...mounts.layout import ROOT, Namespace
 from ..expiry.lease_index import escape, unescape
+from ..leases.held import note_background_revocation
 from .entry import CUTOFFS, ROOT_PATH, TokenEntry
 
 FRONTIER_PREFIX = f"{ROOT.prefix}sys/token/ending/"
@@ -216,6 +217,8 @@ class TokenTrees:
         for pending_key in remaining:
             if pending_key not in self.frontier:
                 view.put(FRONTIER_PREFIX + pending_key, tree.marker)
+        if remaining and not tree.orphan_children and not tree.is_expiry:
+            on_commit(view, note_background_revocation)
         if remaining or tree.remaining:
             on_commit(view, lambda: self._advance_frontier(tree, key, remaining))
 

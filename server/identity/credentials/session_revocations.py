@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from typing import Final
 
 from ....common.clock import Clock, is_from_future
@@ -21,6 +20,7 @@ from ....storage.store import MAX_ATTEMPTS, Store
 from ....storage.transaction import on_commit
 from ...access.expiry.expiry import Expiry
 from ...access.expiry.expiry_index import DueEntry
+from ...access.leases.held import note_background_revocation
 from ...access.leases.lease import LOCKDOWN_TIME_KEY
 from ...access.tokens.entry import GENERATION
 from ...access.tokens.generations import CLEANUP_KIND, CLEANUP_TIME, FIRST, Generation, batch_expiry_key
@@ -102,10 +102,12 @@ class SessionRevocations:
 
     async def delete_tokens_now(self, entity: Entity) -> None:
         """Delete the revoked tokens of an entity. If that fails or is slow, it is left to the background job."""
-        with suppress(TimeoutError, CaveauError):
+        try:
             async with asyncio.timeout(_MAX_WAIT_SECONDS):
                 for entity_id in (entity.id, *entity.merged):
                     await self._delete_tokens(entity_id)
+        except TimeoutError, CaveauError:
+            note_background_revocation()
 
     async def _clean_up(self, job: DueEntry) -> None:
         """Delete the revoked tokens of an entity, and then the job. Another revocation meanwhile repeats the pass."""

@@ -7,6 +7,7 @@ import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.framework import Engine, NoParams, Request, delete, update
 from caveau.server.access.leases import revocations
+from caveau.server.identity.credentials import session_revocations
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import enable
 from caveau.tests.server.leasing import alive, issue_lease, mount, serve
@@ -77,6 +78,23 @@ async def test_a_revocation_fails_and_names_the_hold(copy, op, path, data, revok
         return "u1" not in copy.engine.present
 
     await eventually(is_revoked)
+
+
+@pytest.mark.parametrize("path", ["auth/token/revoke", "sys/auth/userpass", "auth/userpass/users/ann"])
+async def test_a_revocation_that_continues_in_the_background_names_the_hold(monkeypatch, path):
+    monkeypatch.setattr(revocations, "_MAX_SYNC_REVOCATIONS", 0)
+    monkeypatch.setattr(session_revocations, "_MAX_WAIT_SECONDS", 0)
+    await (copy := Copy()).start()
+    server = copy.server
+    token = last = await server.token(["root"]) if "token" in path else copy.token
+    for _ in range(70 * ("token" in path)):
+        last = (await server.call("update", "auth/token/create", token=last)).auth["client_token"]
+    lease = await issue_lease(server, token=last)
+    copy.hold()
+    with pytest.raises(InvalidRequest, match=HOLD):
+        await server.call(*(("update", path, {"token": token}) if "token" in path else ("delete", path)))
+    assert (await server.alive(last), await alive(server, lease)) == (False, True)
+    await server.core.stop()
 
 
 async def test_what_exists_only_in_this_server_is_revoked(copy):
