@@ -1,4 +1,4 @@
-"""Compare the CPU time of each operation with OpenBao's, on a small input and on one that is ten times as large.
+"""Compare the CPU time of each operation with OpenBao's: at two sizes, and with and without an audit device.
 
     python benchmarks/operations.py                      # about half an hour
     python benchmarks/operations.py --only 'Groups|CLI'  # the scenarios whose name matches
@@ -24,37 +24,54 @@ from statistics import median
 import scenarios  # noqa: F401 - importing it registers them
 from load import alternating
 from machine import describe_machine
-from servers import CAVEAU, OPENBAO, Product, Server, audited, for_all_features, on_raft, previous_release
+from servers import CAVEAU, OPENBAO, Product, Server, for_all_features, on_raft, previous_release
 from session import SCENARIOS, Operation, Session
 
-_ROUND_SECONDS = 0.08
-_MAX_REPETITIONS = 100
-_MAX_GROWTH = 12
+_ROUND_SECONDS = 0.04
+_MAX_REPETITIONS = 50
+_AIM, _MAX_GROWTH = 1.2, 12
+
+
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """The CPU seconds of one operation. ``ratio`` is the median over the pairs of rounds, or 0 without OpenBao."""
+
+    caveau: float
+    openbao: float = 0.0
+    ratio: float = 0.0
+
+    @classmethod
+    def of(cls, ours: list[float], theirs: list[float] | None = None) -> Timing:
+        if theirs is None:
+            return cls(median(ours))
+        return cls(median(ours), median(theirs), median(a / b for a, b in zip(ours, theirs, strict=True)))
+
+    def __str__(self) -> str:
+        compared = f"{self.openbao * 1000:9.2f}{self.ratio:7.2f}x" if self.ratio else ""
+        return f"{self.caveau * 1000:9.2f}{compared:17}"
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The CPU seconds of one operation. ``ratio`` is the median over the pairs of rounds."""
-
     scenario: str
     size: int
     name: str
-    aim: float
-    caveau: float
-    openbao: float | None = None
-    ratio: float | None = None
+    plain: Timing
+    audited: Timing
 
     @property
     def label(self) -> str:
         return f"{self.scenario}, {self.size:,} {SCENARIOS[self.scenario].unit}: {self.name}"
 
     @property
-    def misses_aim(self) -> bool:
-        return self.ratio is not None and self.ratio > self.aim
+    def ratio(self) -> float:
+        return max(self.plain.ratio, self.audited.ratio)
+
+    def growth_from(self, smaller: Result) -> float:
+        return max(self.plain.caveau / smaller.plain.caveau, self.audited.caveau / smaller.audited.caveau)
 
     def __str__(self) -> str:
-        compared = f"{self.openbao * 1000:10.2f}{self.ratio:7.2f}x" if self.openbao and self.ratio else ""
-        return f"{self.label:90}{self.caveau * 1000:10.2f}{compared}" + f"  above {self.aim:g}" * self.misses_aim
+        return f"{self.label:80}{self.plain}{self.audited}" + f"  above {_AIM:g}" * (self.ratio > _AIM)
 
 
 def run_round(session: Session, operation: Operation, numbers: Iterator[int], repetitions: int) -> float:
@@ -69,22 +86,28 @@ def run_round(session: Session, operation: Operation, numbers: Iterator[int], re
     return seconds / repetitions
 
 
-def measure(contenders: list[tuple[Session, Operation]], rounds: int) -> list[list[float]]:
-    """Return each contender's CPU seconds in each round. A first repetition loads the code, and sizes the rounds."""
-    numbered = [(session, operation, itertools.count(), list[float]()) for session, operation in contenders]
-    slowest = max(run_round(session, operation, numbers, 1) for session, operation, numbers, _ in numbered)
-    slowest = min(
-        slowest, max(run_round(session, operation, numbers, 1) for session, operation, numbers, _ in numbered)
-    )
-    repetitions = min(max(round(_ROUND_SECONDS / slowest), 1), _MAX_REPETITIONS)
-    for round_ in range(rounds):
-        for session, operation, numbers, samples in alternating(numbered, round_):
-            samples.append(run_round(session, operation, numbers, repetitions))
-    return [samples for *_, samples in numbered]
+def measure(contenders: list[tuple[Session, Operation]], rounds: int) -> Iterator[Timing]:
+    """Yield the timing without an audit device, and then with one.
+
+    The first repetitions load the code, and size the rounds.
+    """
+    numbered = [(session, operation, itertools.count()) for session, operation in contenders]
+    for is_audited in (False, True):
+        for session, _ in contenders:
+            session.set_audited(is_audited)
+        slowest = min(max(run_round(*each, 1) for each in numbered) for _ in range(2))
+        repetitions = min(max(round(_ROUND_SECONDS / slowest), 1), _MAX_REPETITIONS)
+        sampled = [(each, list[float]()) for each in numbered]
+        for round_ in range(rounds):
+            for each, samples in alternating(sampled, round_):
+                samples.append(run_round(*each, repetitions))
+        yield Timing.of(*(samples for _, samples in sampled))
+    for session, _ in contenders:
+        session.set_audited(False)
 
 
 def start_session(product: Product, directory: Path, cleanup: ExitStack) -> Session:
-    server = Server(for_all_features(audited(product)), directory / product.name)
+    server = Server(for_all_features(product), directory / product.name)
     cleanup.callback(server.stop)
     server.start()
     server.initialise()
@@ -103,20 +126,18 @@ def run_scenario(name: str, size: int, product: Product, options: argparse.Names
                 contenders.append((theirs, next(their_operations)))
             if not re.search(options.rows, operation.name):
                 continue
-            samples = measure(contenders, 1 if options.quick else options.rounds)
-            compared = [median(samples[1]), median(a / b for a, b in zip(*samples, strict=True))] if samples[1:] else []
-            yield Result(name, size, operation.name, operation.aim, median(samples[0]), *compared)
+            yield Result(name, size, operation.name, *measure(contenders, 1 if options.quick else options.rounds))
 
 
 def summarize(results: list[Result]) -> tuple[list[str], bool]:
     """Return the lines of the summary, and whether any aim is missed."""
-    compared = sorted((result for result in results if result.ratio), key=lambda result: result.ratio or 0)
-    misses = [result for result in reversed(compared) if result.misses_aim]
-    lines = ["", f"{len(misses)} of {len(compared)} compared rows miss their aim.", *map(str, misses)]
+    compared = sorted((result for result in results if result.ratio), key=lambda result: -result.ratio)
+    misses = [result for result in compared if result.ratio > _AIM]
+    lines = ["", f"{len(misses)} of {len(compared)} compared rows are above {_AIM:g}.", *map(str, misses)]
     if compared:
-        lines.append(f"The median is {median(result.ratio or 0 for result in compared):.2f} times OpenBao's CPU time.")
+        lines.append(f"The median is {median(result.ratio for result in compared):.2f} times OpenBao's CPU time.")
     smallest = {(result.scenario, result.name): result for result in reversed(results)}
-    growths = [(result, result.caveau / smallest[result.scenario, result.name].caveau) for result in results]
+    growths = [(result, result.growth_from(smallest[result.scenario, result.name])) for result in results]
     steep = [f"{result.label} costs {growth:.0f} times as much" for result, growth in growths if growth > _MAX_GROWTH]
     return lines + steep, bool(misses or steep)
 
@@ -136,7 +157,8 @@ def main() -> int:
     product, began = previous_release() if options.previous else CAVEAU, time.monotonic()
     machine = describe_machine(options.dir or Path(tempfile.gettempdir()))
     print("  ".join(f"{name}={value}" for name, value in machine.items()))
-    print(f"{'CPU time in ms':90}{'Caveau':>10}{'OpenBao':>10}")
+    print(f"{'':80}{'Without an audit device':^26}{'With one':^26}")
+    print(f"{'CPU time in ms':80}" + f"{'Caveau':>9}{'OpenBao':>9}{'':8}" * 2)
     results = []
     for name, scenario in SCENARIOS.items():
         sizes = (scenario.sizes[0] / 10,) if options.quick else scenario.sizes

@@ -123,13 +123,16 @@ def audited(product: Product) -> Product:
 
 
 def for_all_features(product: Product) -> Product:
-    """Return the product with its web UI and metrics for Prometheus, and without OpenBao's limit on JSON strings."""
+    """Return the product with its web UI, metrics for Prometheus and audit API, and with larger JSON bodies."""
 
     def config(directory: Path, port: int) -> str:
         text = product.config(directory, port).replace(
             "tls_disable", "max_request_json_strings = 100000\n  tls_disable"
         )
-        return text + 'ui = true\ntelemetry {\n  prometheus_retention_time = "24h"\n}\n'
+        return (
+            text
+            + 'ui = true\nunsafe_allow_api_audit_creation = true\ntelemetry {\n  prometheus_retention_time = "24h"\n}\n'
+        )
 
     return replace(product, config=config)
 

@@ -26,14 +26,12 @@ _SETUP_THREADS = 16
 class Operation:
     """One row of the table. ``run`` gets the result of ``prepare``, which is not timed.
 
-    ``aim`` is the highest acceptable multiple of OpenBao's CPU time. ``only_caveau`` means that OpenBao lacks the
-    feature.
+    ``only_caveau`` means that OpenBao lacks the feature.
     """
 
     name: str
     run: Callable[[Any], object]
     prepare: Callable[[int], Any] = lambda number: number
-    aim: float = 1.2
     only_caveau: bool = False
 
 
@@ -106,6 +104,17 @@ class Session:
 
     def mount(self, kind: str, path: str = "") -> None:
         self.put(f"sys/mounts/{path or kind}", type=kind, config={"max_lease_ttl": "87600h"})
+
+    def set_audited(self, is_audited: bool) -> None:
+        """Enable or disable a file audit device, unless the scenario has stopped this server to start others."""
+        if not self.server.is_running:
+            return
+        log = self.server.directory / "audit.log"
+        if is_audited:
+            self.put("sys/audit/file", type="file", options={"file_path": str(log)})
+        else:
+            self.delete("sys/audit/file")
+            log.unlink(missing_ok=True)
 
     def enable_auth(self, kind: str) -> str:
         """Enable an auth method, and return its accessor."""

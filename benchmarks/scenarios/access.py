@@ -34,6 +34,8 @@ def policies(s: Session, size: int) -> Iterator[Operation]:
     yield Operation("capabilities of 20 paths", lambda _: s.call("POST", "sys/capabilities-self", paths, token=token))
     yield Operation("read the resultant ACL", lambda _: s.get("sys/internal/ui/resultant-acl", token=token))
     yield Operation("list the visible mounts", lambda _: s.get("sys/internal/ui/mounts", token=token))
+    s.each(lambda n: s.put(f"sys/policies/acl/small{n}", policy=policy(1)), range(size))
+    yield Operation("list as many policies", lambda _: s.list("sys/policies/acl"))
     yield Operation("who-can", lambda _: s.cli("who-can", "kv/a"), only_caveau=True)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import time
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote
@@ -32,12 +33,21 @@ def transit(s: Session, size: int) -> Iterator[Operation]:
         signature = s.put(f"transit/sign/{kind}", input=text)["data"]["signature"]
         requests[f"sign with {kind}"] = f"sign/{kind}", {"input": text}
         requests[f"verify with {kind}"] = f"verify/{kind}", {"input": text, "signature": signature}
+    for kind in ("ed25519", "ecdsa-p256"):
+        signed = {"input": block, "signature": s.put(f"transit/sign/{kind}", input=block)["data"]["signature"]}
+        requests[f"sign a batch with {kind}"] = f"sign/{kind}", {"batch_input": [{"input": block}] * size}
+        requests[f"verify a batch with {kind}"] = f"verify/{kind}", {"batch_input": [signed] * size}
+    s.put("transit/keys/convergent", derived=True, convergent_encryption=True)
     ciphertext = s.put("transit/encrypt/aes256-gcm96", plaintext=block)["data"]["ciphertext"]
     requests |= {
         "encrypt a batch": ("encrypt/aes256-gcm96", {"batch_input": [{"plaintext": block}] * size}),
         "decrypt a batch": ("decrypt/aes256-gcm96", {"batch_input": [{"ciphertext": ciphertext}] * size}),
         "rewrap a batch": ("rewrap/aes256-gcm96", {"batch_input": [{"ciphertext": ciphertext}] * size}),
-        "sign a batch": ("sign/ed25519", {"batch_input": [{"input": block}] * size}),
+        "encrypt a batch convergently": (
+            "encrypt/convergent",
+            {"batch_input": [{"plaintext": block, "context": block}] * size},
+        ),
+        "HMAC a batch": ("hmac/aes256-gcm96", {"batch_input": [{"input": block}] * size}),
         "HMAC": ("hmac/aes256-gcm96", {"input": text}),
         "hash": ("hash", {"input": text}),
         "random bytes": (f"random/{size}", {}),
@@ -77,11 +87,18 @@ def pki(s: Session, size: int) -> Iterator[Operation]:
     yield Operation("list", lambda _: s.list("pki/certs"))
     yield Operation("list with details", lambda _: s.list("pki/certs/detailed"))
     yield Operation("list the revoked ones", lambda _: s.list("pki/certs/revoked"))
+
+    def tidy(_: int) -> None:
+        s.put("pki/tidy", tidy_cert_store=True, tidy_revoked_certs=True)
+        while s.get("pki/tidy-status")["data"]["state"] == "Running":
+            time.sleep(0.1)
+
+    yield Operation("tidy", tidy)
     yield Operation("read one", lambda n: s.get(f"pki/cert/{stored[n % size]['serial_number']}"))
     yield Operation("rebuild the CRL", lambda _: s.get("pki/crl/rotate"))
     yield Operation("read the CRL", lambda _: s.send("GET", "pki/crl"))
     yield Operation("OCSP", lambda _: s.send("GET", f"pki/ocsp/{quote(base64.b64encode(query), safe='')}"))
-    yield Operation("issue with an EC key", issue, aim=0.5)
+    yield Operation("issue with an EC key", issue)
     for name, key in {
         "an EC": ec.generate_private_key(ec.SECP256R1()),
         "an RSA": rsa.generate_private_key(65537, 2048),

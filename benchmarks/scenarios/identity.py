@@ -7,8 +7,6 @@ from urllib.parse import urlencode
 
 from session import Operation, Session, scenario
 
-_LIST_AIM = 2.0
-
 
 @scenario("Identity", 200, "entities and groups")
 def identity(s: Session, size: int) -> Iterator[Operation]:
@@ -26,7 +24,7 @@ def identity(s: Session, size: int) -> Iterator[Operation]:
     )
     s.put("identity/group", name="all", member_entity_ids=entities)
     for path in ("entity/id", "entity/name", "entity-alias/id", "group/id", "group/name"):
-        yield Operation(f"list {path}", lambda _, path=path: s.list(f"identity/{path}"), aim=_LIST_AIM)
+        yield Operation(f"list {path}", lambda _, path=path: s.list(f"identity/{path}"))
     yield Operation("read an entity", lambda n: s.get(f"identity/entity/id/{entities[n % size]}"))
     yield Operation(
         "look up an alias",
@@ -43,10 +41,21 @@ def identity(s: Session, size: int) -> Iterator[Operation]:
     yield Operation("create an entity", lambda n: s.put("identity/entity", name=f"new{n}"))
     yield Operation("create a group", lambda n: s.put("identity/group", name=f"new{n}", member_entity_ids=entities[:3]))
     yield Operation(
+        "create a group of a quarter of the entities",
+        lambda n: s.put("identity/group", name=f"large{n}", member_entity_ids=entities[::4]),
+    )
+    yield Operation(
         "delete an entity",
         lambda entity: s.delete(f"identity/entity/id/{entity}"),
         lambda n: s.put("identity/entity", name=f"old{n}")["data"]["id"],
     )
+    yield Operation(
+        "add or remove one member of the group of all",
+        lambda n: s.put("identity/group/name/all", **{f"{('add', 'remove')[n % 2]}_member_entity_ids": entities[:1]}),
+        only_caveau=True,
+    )
+    yield Operation("group list with the CLI", lambda _: s.cli("group", "list"), only_caveau=True)
+    yield Operation("user list with the CLI", lambda _: s.cli("user", "list"), only_caveau=True)
 
 
 def log_in_member(s: Session, groups: int) -> tuple[str, tuple[str, ...]]:
@@ -89,6 +98,8 @@ def oidc(s: Session, size: int) -> Iterator[Operation]:
     access_token = exchange(authorize(0))
     yield Operation("a request of the user", lambda _: s.get("auth/token/lookup-self", token=token))
     yield Operation("an identity token", lambda _: s.get("identity/oidc/token/role", token=token))
+    identity_token = s.get("identity/oidc/token/role", token=token)["data"]["token"]
+    yield Operation("introspect it", lambda _: s.put("identity/oidc/introspect", token=identity_token))
     yield Operation("read the keys", lambda _: s.get("identity/oidc/provider/main/.well-known/keys"))
     yield Operation("authorize", authorize)
     yield Operation("exchange a code", exchange, authorize)

@@ -62,6 +62,11 @@ def folder(s: Session, size: int) -> Iterator[Operation]:
     yield Operation("list after a change", lambda _: s.list("kv/metadata/app/"), change)
     yield Operation("scan", lambda _: s.call("SCAN", "kv/metadata/app/"))
     yield Operation("list with metadata", lambda _: s.list("kv/detailed-metadata/app/"))
+    s.each(lambda n: s.put(f"kv/data/tree/{n % 10}/{n // 5}/s{n}", data=fields(1)), range(size))
+    yield Operation("scan as many in nested folders", lambda _: s.call("SCAN", "kv/metadata/tree/"))
+    s.each(lambda n: s.delete(f"kv/metadata/tree/{n % 10}/{n // 5}/s{n}"), range(size))
+    yield Operation("list deleted secrets", lambda _: s.list("kv/deleted/tree/0/"), only_caveau=True)
+    yield Operation("kv history with the CLI", lambda _: s.cli("kv", "history", "kv/app/s0"), only_caveau=True)
     yield Operation("search with the CLI", lambda _: s.cli("search", "s1"), only_caveau=True)
     for number in range(max(size // 40, 1)):
         s.put("identity/entity", name=f"user{number}")

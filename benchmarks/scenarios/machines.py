@@ -64,5 +64,6 @@ def users(s: Session, size: int) -> Iterator[Operation]:
         s.cli("user", "add", name, stdin="a long enough password\n" * 2)
         return name
 
+    yield _Ours("app list with the CLI", lambda _: s.cli("app", "list"))
     yield _Ours("add with the CLI", lambda n: add(f"new{n}"))
     yield _Ours("offboard with the CLI", lambda name: s.cli("user", "offboard", name), lambda n: add(f"old{n}"))

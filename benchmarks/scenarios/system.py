@@ -26,8 +26,8 @@ def mounts(s: Session, size: int) -> Iterator[Operation]:
         "storage/raft/configuration",
     ):
         yield Operation(f"read sys/{path}", lambda _, path=path: s.send("GET", f"sys/{path}"))
-    yield Operation("metrics for Prometheus", lambda _: s.send("GET", "sys/metrics?format=prometheus"), aim=2)
-    yield Operation("metrics as JSON", lambda _: s.send("GET", "sys/metrics"), aim=2)
+    yield Operation("metrics for Prometheus", lambda _: s.send("GET", "sys/metrics?format=prometheus"))
+    yield Operation("metrics as JSON", lambda _: s.send("GET", "sys/metrics"))
     yield Operation("list the namespaces", lambda _: s.list("sys/namespaces"))
     yield Operation("path help", lambda _: s.send("GET", "sys/mounts?help=1"))
     yield Operation("tune a mount", lambda n: s.put("sys/mounts/m0/tune", description=str(n)))
@@ -77,7 +77,7 @@ def dev_server(s: Session, size: int) -> Iterator[Operation]:
             server.client.lookup_token()
         _count_start(s, server)
 
-    yield Operation("start", start, lambda _: server.stop(), aim=1.5)
+    yield Operation("start", start, lambda _: server.stop())
 
 
 @scenario("Fixture", 20, "secrets")
