@@ -17,8 +17,10 @@ class History(Enum):
     SEEN = auto()
     LOST = auto()
     """The server's values are older, or were edited from older ones."""
+    RECREATED = auto()
+    """The secret was created anew, so it has inherited no fields."""
     UNKNOWN = auto()
-    """The secret has no versions, was created anew, or no longer shows that version."""
+    """The secret has no versions, or no longer shows that one."""
 
 
 def read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:
@@ -45,5 +47,4 @@ def history_of(client: Client, mount: Mount, path: str, held: Version, offered: 
         return History.SEEN
     if offered.number and not counterpart.number:
         return History.LOST if offered.created < held.created else History.UNKNOWN
-    # A secret that was created anew has inherited no fields.
-    return History.UNKNOWN if version(1).created > held.created else History.LOST
+    return History.RECREATED if version(1).created > held.created else History.LOST

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from ...agent.errors import format_error
 from ...agent.held_secret import HeldSecret, SecretNotFound
-from ...agent.kv_versions import Version, continues, version_of
+from ...agent.kv_versions import Version, version_of
 from ...agent.lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED, is_namespace_locked
 from ...cli.client import APIError, Client, ClientError
 from ...cli.errors import CommandError
@@ -157,9 +157,8 @@ class Watcher:
             else:
                 held = copies.version(path)
                 copies.save(path, fields, version, is_seen=history is History.SEEN)
-                # A version that was pruned is no reason for a warning, because every rotation can cause that.
-                is_gone = history is History.LOST or (held.number and not continues(held, version))
-                if is_gone and (advice := self._advice(path)):
+                # An unknown history is no reason for a warning, because every rotation can have one.
+                if history in (History.LOST, History.RECREATED) and (advice := self._advice(path)):
                     _log.warning("the server no longer has the version %d of %s.%s", held.number, path, advice)
 
     def _retire_copy(self, client: Client, path: str, error: Exception) -> None:

@@ -16,7 +16,7 @@ from .source import Fetched, Source
 from .state import State, digest
 from .target import Target
 
-_PLACEHOLDER = Fetched(dict.fromkeys((*CERTIFICATE_FIELDS, BUNDLE_FIELD), "-" * 4096), Version(), False)
+_PLACEHOLDER = Fetched(dict.fromkeys((*CERTIFICATE_FIELDS, BUNDLE_FIELD), "-" * 4096), Version())
 
 
 def fetch_and_plan(
@@ -65,7 +65,7 @@ def _held_certificate(project: Project, state: State, path: str) -> Fetched:
         last = state.files.get(file.path)
         if not last or (last.content, last.inputs) != (digest(data), digest([file, fields])):
             return _PLACEHOLDER
-    return Fetched(fields, state.versions.get(path, Version()), False)
+    return Fetched(fields, state.versions.get(path, Version()))
 
 
 def _rehearse(project: Project, state: State, changes: Sequence[Change]) -> None:

@@ -16,7 +16,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ...agent.kv_versions import Version
 from ...cli import dotenv, terminal
 from ..versions import History
 from .command_files import compose_inputs, require_trusted_commands
@@ -193,7 +192,7 @@ def _may_lose_values(change: Change, state: State, secrets: Mapping[str, Fetched
     return any(
         secrets[path].history is not History.SEEN
         for path in change.file.secrets
-        if not secrets[path].version.number or state.versions.get(path, Version()).number
+        if not secrets[path].version.number or path in state.versions
     )
 
 

@@ -41,7 +41,7 @@ class Fetched(NamedTuple):
 
     fields: dict[str, Any]
     version: Version
-    history: History
+    history: History = History.UNKNOWN
 
     @property
     def is_rolled_back(self) -> bool:
@@ -123,7 +123,7 @@ class Source:
     def issue_certificate(self, path: str) -> Fetched:
         """Raises ProjectError or Outage."""
         data = self._request_certificate("issue", path)
-        return Fetched({name: data[name] for name in CERTIFICATE_FIELDS}, Version(data["id"]), False)
+        return Fetched({name: data[name] for name in CERTIFICATE_FIELDS}, Version(data["id"]))
 
     def names_removed_by_rollback(self, path: str, held: int, latest: int) -> set[str]:
         """Return the fields of the version ``held`` that a later restoration of an earlier version has removed."""

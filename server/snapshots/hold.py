@@ -32,6 +32,7 @@ from ...framework.concurrency import tasks
 from ...framework.problems import Problems
 from ...framework.stored_record import StoredRecord, later_field
 from ...framework.toolkit.intact_reads import get_intact
+from ...storage.repair.location import location_of
 from ...storage.store import Store
 from ..config.public_address import ADDRESS_KEY, PublicAddress
 from ..config.settings import Setting
@@ -131,6 +132,9 @@ class RestoreHold:
         instance = OwnInstance.load(raw) if (raw := stored[INSTANCE_KEY]) else OwnInstance(str(uuid.uuid4()))
         site = await site_of(self._physical)
         members = tuple(sorted(self._members()))
+        if not instance.site and location_of(self._physical) is None:
+            # An earlier release has recorded no site, and may still be running on this database.
+            instance = replace(instance, site=site)
         self._has_new_id = stored[INSTANCE_KEY] is not None and _has_moved(instance, site, members)
         if raw := stored[ORIGIN_KEY]:
             origin = Origin.load(raw)

@@ -22,6 +22,7 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import IntactView
 from ....storage.store import Store
+from ...access.leases.held import note_background_revocation
 from ...access.leases.leases import Leases
 from ...access.requests.privileged import root_view, with_root_view
 from ...access.requests.request import CoreRequest
@@ -231,6 +232,8 @@ class Sessions:
             await self._session_revocations.revoke(root_view(req), entity, points, spared, login, role)
             if is_complete:  # then the response can wait until they no longer appear in listings
                 req.after_commit.append(partial(self._session_revocations.delete_tokens_now, entity))
+            else:
+                note_background_revocation()
         return len(sessions), is_complete
 
     async def _caller_lineage(self, req: CoreRequest) -> list[TokenEntry]:

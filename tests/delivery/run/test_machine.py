@@ -433,5 +433,19 @@ def test_a_secret_that_was_created_anew_and_edited_is_not_taken_for_a_restore(ho
     host.as_owner("kv", "metadata", "delete", "secret/app")
     for value in ("anew", "edited"):
         host.as_owner("kv", "put", "secret/app", f"PW={value}")
-    assert host.caveau("exec", *PRINT).stdout == "edited\n"
+    result = host.caveau("exec", *PRINT)
+    assert (result.stdout, "set aside" in result.stderr) == ("edited\n", True)
     assert json.loads(host.caveau("machine", "set-aside", "secret/app").stdout) == {"PW": PASSWORD}
+
+
+def test_sync_keeps_a_file_from_kv_version_1_when_the_mount_gets_versions(host):
+    """The upgrade can follow a restore, which no version would show."""
+    host.as_owner("secrets", "enable", "-path=one", "kv")
+    host.as_owner("kv", "put", "one/app", "PW=only here")
+    host.as_owner("grant", "add", "-user=machine-nas", "one/app")
+    (host.directory / "caveau.toml").write_text('[[file]]\npath = ".env"\nsecret = "one/app"\n')
+    assert host.caveau("sync", "add").returncode == 0
+    host.as_owner("kv", "put", "one/app", "PW=older")
+    host.as_owner("kv", "enable-versioning", "one")
+    host.as_owner("grant", "add", "-user=machine-nas", "one/app")
+    assert "Saved the previous .env" in host.caveau("sync").stdout

@@ -7,7 +7,7 @@ import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.framework import Engine, NoParams, Request, delete, update
 from caveau.server.access.leases import revocations
-from caveau.server.identity.credentials import session_revocations
+from caveau.server.identity.credentials import session_revocations, sessions
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import enable
 from caveau.tests.server.leasing import alive, issue_lease, mount, serve
@@ -95,6 +95,12 @@ async def test_a_revocation_that_continues_in_the_background_names_the_hold(monk
         await server.call(*(("update", path, {"token": token}) if "token" in path else ("delete", path)))
     assert (await server.alive(last), await alive(server, lease)) == (False, True)
     await server.core.stop()
+
+
+async def test_revoking_more_sessions_than_are_examined_names_the_hold(copy, monkeypatch):
+    monkeypatch.setattr(sessions, "MAX_EXAMINED_TOKENS", 0)
+    with pytest.raises(InvalidRequest, match=HOLD):
+        await copy.call("update", "identity/entity/id/{entity}/sessions/revoke", {"all": True})
 
 
 async def test_what_exists_only_in_this_server_is_revoked(copy):
