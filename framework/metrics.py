@@ -147,12 +147,6 @@ class Timing:
             return EMPTY_SUMMARY
         return Summary(self.count - count, self.total - total, self._low, self._high, tuple(self._recent))
 
-    @property
-    def recent_samples(self) -> tuple[float, ...]:
-        """The samples for calculating quantiles, from the previous and the current interval."""
-        self.flush()
-        return (*self.last.recent, *self._recent)
-
     def end_interval(self) -> None:
         """Close the current interval, and record its summary in ``last``."""
         self.last = self.current

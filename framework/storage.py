@@ -29,6 +29,9 @@ class View(ReadView, Protocol):
     commit.
     """
 
+    async def list_tree(self, prefix: str) -> list[str]:
+        """List the keys at any depth under ``prefix``, relative to it and in byte order."""
+
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         """Set ``key``. ``new``: the caller knows that the key does not exist yet (a random id, or the next number of a
         sequence), which saves a look-up."""
@@ -161,3 +164,8 @@ class ExclusiveStore(LockedStore, Protocol):
         Redirected clients send their tokens to this address, and a waiting server has no key with which to verify it.
         The store must therefore ensure that only the servers can set it, or else return an empty string.
         """
+
+
+def merge_listings(listings: Sequence[list[str]]) -> list[str]:
+    """Return the sorted union of sorted listings."""
+    return listings[0] if len(listings) == 1 else sorted(set[str]().union(*listings))

@@ -7,20 +7,23 @@ therefore reveal the damage: either they are out of order, or one of them decryp
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
+from os.path import commonprefix
+
 from ..framework.toolkit.intact_reads import Decrypt, decrypt_intact
 from .barrier import Barrier
-from .data_file import HasDataFile
 
 _MAX_SEARCH_BYTES = 64 << 20  # bytes that are decrypted to find the original of one key
 
 
-async def find_hidden_entry(barrier: Barrier, store: HasDataFile, prefix: str, position: str, *, exact: bool) -> str:
-    """Return the damaged key of an entry next to ``position`` whose real key starts with ``prefix``, or "".
+async def find_hidden_entry(barrier: Barrier, neighbors: Iterable[str], prefix: str, *, exact: bool) -> str:
+    """Return the damaged key among ``neighbors`` whose real key starts with ``prefix``, or "".
 
-    With ``exact``, the real key must equal ``prefix``. Raises DamagedFile if the keys there are out of order.
+    With ``exact``, the real key must equal ``prefix``.
     """
     wanted = prefix.encode()
-    for neighbor in store.neighbors(position):
+    for neighbor in neighbors:
         stored = neighbor.encode()
         if len(stored) < len(wanted) or (exact and len(stored) != len(wanted)):
             continue
@@ -29,6 +32,19 @@ async def find_hidden_entry(barrier: Barrier, store: HasDataFile, prefix: str, p
             if entry is not None and _decrypts(barrier.decrypt, wanted + stored[len(wanted) :], entry):
                 return neighbor
     return ""
+
+
+def folder_edges(keys: Iterable[str]) -> Iterator[tuple[str, str]]:
+    """Yield each folder that begins or ends among sorted ``keys``, with the adjacent key outside it.
+
+    Of nested folders with the same such key, only the outermost is yielded, because the keys differ in its name.
+    """
+    for pair in pairwise(keys):
+        if pair[0].rpartition("/")[0] != pair[1].rpartition("/")[0]:
+            shared = len(commonprefix(pair))  # noqa: RUF071 - by characters
+            for own, neighbor in (pair, pair[::-1]):
+                if (end := own.find("/", shared)) >= 0:
+                    yield own[: end + 1], neighbor
 
 
 def original_key(decrypt: Decrypt, key: bytes, entry: bytes) -> str:

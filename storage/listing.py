@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from itertools import islice
+from itertools import filterfalse, islice
 
 _MAX_INSERTED_KEYS = 64  # with more new keys, sorting all keys is faster than inserting each
 
@@ -76,11 +76,13 @@ async def merge_changes(
         name = child_name(prefix, key)
         if name > after:
             exists_by_name[name] = exists or exists_by_name.get(name, False)
-    visible = set(names)
+    added, removed = list[str](), set[str]()
     for name, exists in exists_by_name.items():
-        if exists:
-            visible.add(name)
-        elif name in visible and not (name.endswith("/") and await list_current(prefix + name, "", 1)):
-            visible.discard(name)  # the folder may contain other keys
-    merged = sorted(visible)
-    return merged[:limit] if limit else merged
+        is_listed = names[(index := bisect_left(names, name)) : index + 1] == [name]
+        if exists and not is_listed:
+            added.append(name)
+        elif is_listed and not exists and not (name.endswith("/") and await list_current(prefix + name, "", 1)):
+            removed.add(name)  # unless the folder contains other keys
+    if added or removed:
+        names = sorted([*filterfalse(removed.__contains__, names), *added])
+    return names[:limit] if limit else names

@@ -30,6 +30,9 @@ class PrefixView:
     def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Coroutine[Any, Any, Names]:
         return self._view.list(self._prefix + prefix, after, limit)
 
+    def list_tree(self, prefix: str) -> Coroutine[Any, Any, Names]:
+        return self._view.list_tree(self._prefix + prefix)
+
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         self._view.put(self._prefix + key, value, new=new)
 

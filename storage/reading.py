@@ -6,16 +6,17 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import filterfalse
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
-from ..common.errors import CorruptEntry, DamagedEntry, DamagedFile, ReadOnlyStorage
+from ..common.errors import CorruptEntry, DamagedEntry, DamagedFile, NeedsLeader, ReadOnlyStorage
 from ..framework.concurrency.cooperative_yield import LoopIterationBudget
 from ..framework.metrics import Metrics
 from ..framework.storage import Batch, Physical, ReadsAhead
 from .barrier import Barrier
 from .cache import MISSING, Cache, Watch
-from .damaged_keys import find_hidden_entry
+from .damaged_keys import find_hidden_entry, folder_edges
 from .data_file import HasDataFile
 from .health import health_of
 from .listing import changes_under, key_range, merge_changes
@@ -25,6 +26,8 @@ from .walk import key_batches, list_keys
 
 if TYPE_CHECKING:
     from .transaction import Transaction
+
+_NAMES_PER_CHECK = 100
 
 
 class Cipher(Protocol):
@@ -54,6 +57,7 @@ class DurableView:
         self.belongs_to_engine: Callable[[str], bool] = lambda prefix: False
         """Whether a prefix is in the storage of a secrets engine or an auth method."""
         self.cache = Cache(cache_bytes)
+        self._is_standby = False
         self._pending: dict[str, PendingKey] = {}
         self._loads: dict[str, PendingRead] = {}
         self._scans: set[PendingListing] = set()
@@ -215,15 +219,32 @@ class DurableView:
         A listing starts again after each folder.
         """
         await self._check_position(prefix, key_range(prefix, after)[0], exact=False)
-        for name in (*(name for name in names[:-1] if name.endswith("/")), *names[-1:]):
+        folders = [name for name in names[:-1] if name.endswith("/")] if "/" in "".join(names) else []
+        for name in (*folders, *names[-1:]):
             if self._turn.is_exhausted():
                 await asyncio.sleep(0)
             await self._check_position(prefix, key_range(prefix, name)[0], exact=False)
 
+    async def _check_tree(self, prefix: str, names: Names) -> None:
+        """Like ``_check_listing`` for each folder of a walk, in which the keys next to a subfolder are known."""
+        await self._check_position(prefix, prefix, exact=False)
+        for start in range(0, len(names), _NAMES_PER_CHECK):
+            if self._turn.is_exhausted():
+                await asyncio.sleep(0)
+            for folder, neighbor in folder_edges(names[start : start + _NAMES_PER_CHECK + 1]):
+                await self._check_neighbors(prefix + folder, [prefix + neighbor], exact=False)
+        for name in names[-1:]:
+            await self._check_position(prefix, f"{prefix}{name}\0", exact=False)
+
     async def _check_position(self, prefix: str, position: str, *, exact: bool) -> None:
+        """Check the keys next to ``position``. Raises DamagedFile if they are out of order."""
+        if self._barrier and self._file_store:
+            await self._check_neighbors(prefix, self._file_store.neighbors(position), exact=exact)
+
+    async def _check_neighbors(self, prefix: str, neighbors: Iterable[str], *, exact: bool) -> None:
         """Raise StorageDamaged if ``find_hidden_entry`` finds an entry with a damaged key."""
-        barrier, store = self._barrier, self._file_store
-        if barrier and store and (hidden := await find_hidden_entry(barrier, store, prefix, position, exact=exact)):
+        barrier = self._barrier if self._file_store else None
+        if barrier and (hidden := await find_hidden_entry(barrier, neighbors, prefix, exact=exact)):
             await barrier.check_entry(hidden)
             raise CorruptEntry(hidden)  # not DamagedEntry, because the value is intact and must not be skipped
 
@@ -256,7 +277,7 @@ class DurableView:
                 # The check also fails for damage in a neighboring folder. That is acceptable for a client's listing,
                 # which must not lack names silently, but it must not stop an unseal, a revocation or an expiry.
                 if self.restricts_access(prefix) or (txn is None and self.belongs_to_engine(prefix)):
-                    await self._check_listing(prefix, after, names)
+                    await (self._check_tree(prefix, names) if deep else self._check_listing(prefix, after, names))
                 if txn is None:
                     await self._wait_for_blind_writes(prefix)
             except DamagedFile as error:
@@ -266,6 +287,8 @@ class DurableView:
                 self._scans.discard(scan)
             if not scan.stale and (not limit or len(scan.present) + len(txn_writes) <= extra):
                 break
+            if deep and self._is_standby:  # Any of the leader's writes makes it stale, so a long walk might never end.
+                raise NeedsLeader
         present = scan.present
         if txn is not None:
             for key, entry in self._pending.items():
@@ -273,9 +296,9 @@ class DurableView:
                     present[key] = entry.new is not None
                     txn._depends_on(entry.pending_commit)
             present.update(txn_writes)
-        if deep:
+        if deep and present:
             changed = {key.removeprefix(prefix): exists for key, exists in present.items()}
-            return sorted([name for name in names if name not in changed] + [*filter(changed.get, changed)])
+            return sorted([*filterfalse(changed.__contains__, names), *filter(changed.get, changed)])
         return await merge_changes(names, present, prefix, after, limit, partial(self._list, txn=txn))
 
     async def _walk(self, prefix: str) -> Names:
@@ -283,7 +306,8 @@ class DurableView:
         names: Names = []
         async for keys in key_batches(self._physical, prefix):
             names += [key.removeprefix(prefix) for key in keys]
-            await asyncio.sleep(0)  # an embedded store never suspends
+            if self._turn.is_exhausted():  # an embedded store never suspends
+                await asyncio.sleep(0)
         return names
 
     async def _wait_for_blind_writes(self, prefix: str) -> None:

@@ -31,6 +31,9 @@ class RestrictedView:
     def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Coroutine[Any, Any, _Names]:
         return self._parent.list(_check(prefix, self._readable), after, limit)
 
+    def list_tree(self, prefix: str) -> Coroutine[Any, Any, _Names]:
+        return self._parent.list_tree(_check(prefix, self._readable))
+
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         self._parent.put(self.check(key), value, new=new)
 

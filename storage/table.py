@@ -7,12 +7,12 @@ import errno
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from itertools import chain, pairwise
+from itertools import chain
 from pathlib import Path
 from threading import Lock
 
 from ..common.errors import DamagedFile, StoreError
-from .listing import child_name, key_range, prefix_end
+from .listing import key_range, prefix_end
 
 MAX_STATEMENT_ROWS, MAX_STATEMENT_BYTES = 1000, 64 << 10
 """Limits for a single statement. Larger groups are written in a transaction, because SQLite creates a journal file to
@@ -46,6 +46,8 @@ _FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
 _OUT_OF_ORDER = "its keys are out of order"
 _MAX_KEY = b""  # SQLite sorts every blob after every text
 _NAMES_PER_YIELD = 500  # names listed before yielding to other tasks
+
+_Keys = list[str]  # the class below has a method named list
 
 _REPAIR_ADVICE = "stop the server and run `caveau operator repair`"
 _COPY_ADVICE = "copy the data directory to another disk, and use the copy"
@@ -137,9 +139,9 @@ class Table:
         self._check_order([*reversed(before), key, *after])
         return before[:1] + after[:1]
 
-    def _check_order(self, keys: Sequence[str]) -> None:
+    def _check_order(self, keys: _Keys) -> None:
         """Raise DamagedFile unless ``keys`` are sorted. Damage to a row's header can also change the type of a key."""
-        if not all(type(key) is str for key in keys) or any(low > high for low, high in pairwise(keys)):
+        if {*map(type, keys)} != {str} or keys != sorted(keys):
             raise damaged_file(self.path, _OUT_OF_ORDER)
 
     def get_in_thread(self, key: str) -> bytes | None:
@@ -213,28 +215,34 @@ class Table:
         """
         low, high = key_range(prefix, after)
         names: list[str] = []
-        last, since_yield = "", 0
+        start, last, pause_at = len(prefix), "", _NAMES_PER_YIELD
         while True:
+            room = min(limit or pause_at, pause_at) - len(names)
             try:
                 with closing(self.reader.execute(_RANGE, (prefix, high or _MAX_KEY, low))) as rows:
-                    for (key,) in rows:
-                        if key is None and next(rows, (None,))[0] is None:
-                            return names
-                        if key is None or (name := child_name(prefix, key)) < last:
+                    for (key,) in rows:  # This runs for every name of every listing, so it calls no Python function.
+                        if key is None:
+                            if next(rows, (None,))[0] is None:
+                                return names
                             raise damaged_file(self.path, _OUT_OF_ORDER)
-                        if limit and len(names) == limit:
-                            return names
-                        if since_yield == _NAMES_PER_YIELD or name == last:
-                            break  # skip the other keys of a folder
+                        name = key[start:]
+                        if "/" in name:
+                            name = name[: name.index("/") + 1]
+                        if name <= last or not room:
+                            break
                         names.append(last := name)
-                        since_yield += 1
+                        room -= 1
                     else:
                         return names
             except sqlite3.Error as error:
                 raise sqlite_store_error(self.path, error) from error
-            low = key_range(prefix, last)[0]
-            if since_yield == _NAMES_PER_YIELD:  # The cursor is closed, because it would keep its snapshot.
-                since_yield = 0
+            if name < last:
+                raise damaged_file(self.path, _OUT_OF_ORDER)
+            if limit and len(names) == limit:
+                return names
+            low = key_range(prefix, last)[0]  # This skips the other keys of a folder.
+            if len(names) == pause_at:  # The cursor is closed, because it would keep its snapshot.
+                pause_at += _NAMES_PER_YIELD
                 await asyncio.sleep(0)
 
 

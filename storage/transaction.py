@@ -37,7 +37,7 @@ class TransactionSource(Protocol):
     _has_aborted: bool
 
     async def get(self, key: str) -> bytes | None: ...
-    async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names: ...
+    async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None, *, deep: bool) -> Names: ...
     async def _check_deletion(self, key: str) -> None: ...
     def _extend(self, txn: Transaction) -> None: ...
 
@@ -105,10 +105,16 @@ class Transaction:
         """List the children of ``prefix``, and add the range to the read set. Raises Conflict if earlier reads are
         stale.
         """
+        return await self._list(prefix, after, limit, deep=False)
+
+    async def list_tree(self, prefix: str) -> Names:
+        return await self._list(prefix, "", 0, deep=True)
+
+    async def _list(self, prefix: str, after: str, limit: int, *, deep: bool) -> Names:
         store = self._store
         while True:
             self._listing = ListingWindow(prefix, after, None) if self.rank else None
-            names = await store._list(prefix, after, limit, self)
+            names = await store._list(prefix, after, limit, self, deep=deep)
             self._listing = None
             window = ListingWindow(prefix, after, names[-1] if limit and len(names) == limit else None)
             if not store._history.listings_changed([window], self._start):

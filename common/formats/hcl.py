@@ -59,9 +59,9 @@ class Block:
     items: tuple[Item, ...]
     line: int
 
-    def all(self, key: str) -> Iterator[Item]:
+    def all(self, key: str) -> list[Item]:
         """Return all items with this ``key``, with or without labels."""
-        return (item for item in self.items if item.key == key)
+        return [item for item in self.items if item.key == key]
 
     def last(self, key: str, read: Callable[[object], T], default: T) -> T:
         """Return the last value of ``key``, converted by ``read``, or ``default`` if it is absent or JSON ``null``.
@@ -69,7 +69,9 @@ class Block:
         Raises HclError if ``read`` raises ValueError.
         """
         value = default
-        for item in self.all(key):
+        for item in self.items:
+            if item.key != key:
+                continue
             try:
                 value = default if item.value is None else read(item.value)
             except ValueError as error:
@@ -122,7 +124,7 @@ def parse(text: str, on_number: Callable[[str, int], None] | None = None) -> Blo
 
 _SPACE: Final = " \t\r\n"
 _BLANK_STARTS: Final = frozenset(_SPACE + "#/")
-_BLANK = re.compile(r"(?:[ \t\r\n]+|\#[^\n]*|//[^\n]*|/\*(?s:.*?)\*/)*")
+_BLANK = re.compile(r"[ \t\r\n]*+(?:(?:\#[^\n]*|//[^\n]*|/\*(?s:.*?)\*/)[ \t\r\n]*+)*+")
 _JSON_BLANK = re.compile(r"[ \t\r\n]*")
 _WORD = re.compile(r"[^\W\d][\w.\-]*")
 _NUMBER = re.compile(r"-?(?:0[xX][0-9a-fA-F]+|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)")
@@ -145,6 +147,7 @@ class _Parser:
         self.on_number = on_number
         self.text = text
         self.json = json
+        self.blank = _JSON_BLANK if json else _BLANK
         self.position = 0
         self.depth = 0
         self.newlines = [match.start() for match in re.finditer("\n", text)]
@@ -160,12 +163,13 @@ class _Parser:
         char = self.text[self.position : self.position + 1]
         if char not in _BLANK_STARTS:
             return char
-        blank = (_JSON_BLANK if self.json else _BLANK).match(self.text, self.position)
+        blank = self.blank.match(self.text, self.position)
         assert blank is not None
-        self.position = blank.end()
-        if self.text.startswith("/*", self.position) and not self.json:
+        self.position = position = blank.end()
+        char = self.text[position : position + 1]
+        if char == "/" and self.text.startswith("/*", position) and not self.json:
             raise self.error("comment is not closed")
-        return self.text[self.position : self.position + 1]
+        return char
 
     def expected_error(self, description: str) -> HclError:
         """Return an HclError saying that ``description`` was expected at the current position."""

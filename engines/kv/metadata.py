@@ -139,7 +139,7 @@ class MetadataRoutes(DeletedRoutes):
     async def _scan(self, req: Request, p: ListParams) -> list[str]:
         """Return the paths of all secrets below a folder, recursively, applying ``exclude_deleted``."""
         folder = paths.folder_prefix(p.path)
-        keys = await paths.scan(lambda prefix: self.children(req.storage, prefix), folder)
+        keys = await paths.scan(req.storage, *self.folder_keys(folder))
         return await self._exclude_deleted(req, folder, keys) if p.exclude_deleted else keys
 
     async def _exclude_deleted(self, req: Request, folder: str, keys: list[str]) -> list[str]:

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable
+import sys
+from collections import defaultdict
+from itertools import batched, chain
 
 from ...common.errors import InvalidRequest
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.storage import View, merge_listings
+
+_KEYS_PER_STEP = 2000
+_LAST_CHARACTER = chr(sys.maxunicode)
 
 
 def is_secret(path: str) -> bool:
@@ -24,16 +30,14 @@ def folder_prefix(path: str) -> str:
     return path if path[-1:] in ("", "/") else path + "/"
 
 
-async def scan(children: Callable[[str], Awaitable[list[str]]], top: str) -> list[str]:
-    """List all secrets below ``top``, relative to it. The secrets of a folder come before those of its subfolders.
-
-    ``children`` lists one folder, which it gets as a prefix.
-    """
-    secret_paths: list[str] = []
-    folders = [""]
-    while folders:
-        current_folder = folders.pop()
-        for name in await children(top + current_folder):
-            (folders if name.endswith("/") else secret_paths).append(current_folder + name)
-        await asyncio.sleep(0)  # let other requests run
-    return secret_paths
+async def scan(storage: View, *prefixes: str) -> list[str]:
+    """List the secrets at any depth below the storage prefixes, in OpenBao's order: those of a folder come first, and
+    then its subfolders in descending order."""
+    by_folder, yielder = defaultdict[str, list[str]](list), CooperativeYield()
+    trees = [await storage.list_tree(prefix) for prefix in prefixes]
+    for keys in batched(merge_listings(trees), _KEYS_PER_STEP, strict=False):
+        for key in keys:
+            by_folder[key[: key.rfind("/") + 1]].append(key)
+        await yielder.maybe_yield()
+    folders = sorted(by_folder, key=lambda folder: folder + _LAST_CHARACTER, reverse=True)
+    return [*chain.from_iterable(map(by_folder.__getitem__, folders))]

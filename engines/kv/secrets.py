@@ -29,7 +29,7 @@ from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
 from ...framework.recent_cache import IDLE_SECONDS
-from ...framework.storage import ReadView, View
+from ...framework.storage import ReadView, View, merge_listings
 from ...framework.toolkit.expiry import EXPIRY_PREFIX
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ...framework.toolkit.kv_backend import KvBackend
@@ -136,13 +136,14 @@ class SecretStore(KvBackend):
             raw = await storage.get(key)  # it may have been moved between the two reads
         return raw
 
+    def folder_keys(self, prefix: str) -> list[str]:
+        """Return the storage prefixes of a folder. Reading them in this order misses no secret that is upgraded."""
+        return [v1.PREFIX + prefix, metadata_key(prefix)] if self._upgrade_time else [metadata_key(prefix)]
+
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """Return the names of the secrets and subfolders in the folder ``prefix``, in byte order."""
-        keys = await storage.list("metadata/" + prefix, after, limit)
-        if self._upgrade_time:
-            keys = sorted({*keys, *await storage.list(v1.PREFIX + prefix, after, limit)})
-            keys = keys[:limit] if limit else keys
-        return keys
+        listings = [await storage.list(key, after, limit) for key in self.folder_keys(prefix)]
+        return merge_listings(listings)[: limit or None]
 
     async def has_secret(self, storage: ReadView, name: str) -> bool:
         return await self.load_secret(storage, name) is not None

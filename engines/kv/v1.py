@@ -85,7 +85,7 @@ class KvV1(KvBackend):
     @scan("{path:path}")
     async def scan_secrets(self, req: Request, p: SecretPath) -> dict[str, Any]:
         """List all secrets below a folder, at any depth."""
-        keys = await paths.scan(req.storage.list, PREFIX + paths.folder_prefix(p.path))
+        keys = await paths.scan(req.storage, PREFIX + paths.folder_prefix(p.path))
         return {"keys": keys} if keys else {}
 
     @update("{path:path}", exists="secret_exists")

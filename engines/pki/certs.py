@@ -11,8 +11,10 @@ from ...common.clock import rfc3339
 from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.leniency import vault_would_reject
+from ...framework.memo import Memo
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
+from ...framework.recent_cache import IDLE_SECONDS
 from ...framework.routes import list_, read
 from ...framework.vault_types import serial_problem
 from . import crl_builder, pem
@@ -50,9 +52,8 @@ class CertRoutes(CrlStore):
         key_info, yielder = {}, CooperativeYield()
         for serial in serials:
             await yielder.maybe_yield()  # Listing 100,000 certificates takes half a minute.
-            certificate = await self.stored_certificate(req.storage, serial)
-            if certificate is not None:
-                key_info[serial] = _certificate_summary(certificate)
+            if (der := await self.stored_der(req.storage, serial)) is not None:
+                key_info[serial] = _summaries(serial, der)
         return {"keys": serials, "key_info": key_info}
 
     @read("cert/ca", auth=False)
@@ -202,10 +203,9 @@ def _pem_data(text: str, revoked: float = 0) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def _certificate_summary(certificate: x509.Certificate) -> dict[str, Any]:
-    """Return a certificate's common name, DNS names, issuer, key type and size, and validity period as API response
-    data.
-    """
+def _certificate_summary(der: bytes) -> dict[str, Any]:
+    """Return a certificate's common name, DNS names, issuer, key type and size, and validity period."""
+    certificate = load_certificate(der)
     common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     try:
         sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -223,6 +223,9 @@ def _certificate_summary(certificate: x509.Certificate) -> dict[str, Any]:
         "not_after": rfc3339(certificate.not_valid_after_utc.timestamp()),
         "not_before": rfc3339(certificate.not_valid_before_utc.timestamp()),
     }
+
+
+_summaries = Memo(lambda _, der: _certificate_summary(der), idle_seconds=IDLE_SECONDS)
 
 
 def _required(chain: tuple[Issuer, ...]) -> tuple[Issuer, ...]:

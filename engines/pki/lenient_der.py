@@ -125,13 +125,22 @@ def read_request(der: bytes) -> RequestParts:
 
 def load_certificate(der: bytes) -> x509.Certificate:
     """Read a certificate. Pass the result through ``strict_copy`` before the library gets it as an argument."""
-    if len(der) > _MAX_REPAIRED_BYTES:
-        return x509.load_der_x509_certificate(der)
+    return read_certificate(der, _with_parsed_fields if len(der) <= _MAX_REPAIRED_BYTES else lambda parsed: parsed)
+
+
+def read_certificate[T](der: bytes, read: Callable[[x509.Certificate], T]) -> T:
+    """Return what ``read`` takes from a certificate. The library parses names and extensions only if they are used."""
     try:
-        certificate = x509.load_der_x509_certificate(der)
-        _ = certificate.subject.public_bytes(), certificate.issuer.public_bytes(), certificate.extensions
+        return read(x509.load_der_x509_certificate(der))
     except PARSE_ERRORS:
-        return cast(x509.Certificate, _RepairedCertificate(der))
+        if len(der) > _MAX_REPAIRED_BYTES:
+            raise
+    return read(cast(x509.Certificate, _RepairedCertificate(der)))
+
+
+def _with_parsed_fields(certificate: x509.Certificate) -> x509.Certificate:
+    if not isinstance(certificate, _RepairedCertificate):
+        _ = certificate.subject.public_bytes(), certificate.issuer.public_bytes(), certificate.extensions
     return certificate
 
 

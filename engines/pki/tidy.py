@@ -28,6 +28,7 @@ from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import DURATION_TEXT, SECONDS, parse_duration
 from .crl_store import CrlStore
+from .lenient_der import PARSE_ERRORS, read_certificate
 from .revocation_store import delete_revocations, parse_certificate, read_revocations
 from .store import CERTIFICATES, REVOKED
 
@@ -295,8 +296,10 @@ class TidyRoutes(CrlStore):
 
     async def _tidy_certificate(self, storage: View, run: TidyRun, name: str) -> bool:
         """Remove an expired or unreadable certificate, unless it was revoked; return whether it was removed."""
-        expired = self._is_expired(await storage.get(CERTIFICATES + name), run.settings["safety_buffer"])
-        remove = run.settings["tidy_invalid_certs"] if expired is None else expired and run.settings["tidy_cert_store"]
+        der, settings = await storage.get(CERTIFICATES + name), run.settings
+        remove = (settings["tidy_invalid_certs"] and parse_certificate(der) is None) or (
+            settings["tidy_cert_store"] and self._is_expired(der, settings["safety_buffer"])
+        )
         if not remove or await storage.get(REVOKED + name) is not None:
             return False
         await self.delete_certificate(storage, name)
@@ -313,11 +316,13 @@ class TidyRoutes(CrlStore):
         await self.delete_certificate(storage, name)
         return True
 
-    def _is_expired(self, der: bytes | None, buffer: int) -> bool | None:
-        """Return whether a certificate expired more than ``buffer`` seconds ago; None if it cannot be read."""
-        certificate = parse_certificate(der)
-        cutoff = self.clock.earliest() - buffer
-        return None if certificate is None else certificate.not_valid_after_utc.timestamp() < cutoff
+    def _is_expired(self, der: bytes | None, buffer: int) -> bool:
+        """Return whether a certificate can be read, and expired more than ``buffer`` seconds ago."""
+        try:
+            not_after = read_certificate(der or b"", lambda certificate: certificate.not_valid_after_utc)
+        except PARSE_ERRORS:
+            return False
+        return not_after.timestamp() < self.clock.earliest() - buffer
 
     async def _tidy_issuers(self, storage: View, run: TidyRun) -> None:
         """Remove issuers that expired more than ``issuer_safety_buffer`` ago, except the default and the setup's."""

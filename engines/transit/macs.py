@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import hmac
+from collections.abc import Callable
 from functools import partial
 from typing import Annotated, Any
 
+from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
+from cryptography.hazmat.primitives.hmac import HMAC
 
 from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread
@@ -28,14 +31,21 @@ _MIN_CMAC_BYTES, _MAX_CMAC_BYTES = 4, 16
 """Length of a CMAC in bytes. Shorter codes are easier to guess (SP 800-38B appendix A)."""
 
 
-def compute_hmac(key: bytes, data: bytes, hash_name: str) -> bytes:
-    """Compute the HMAC of ``data``. Raises InvalidRequest if the hash algorithm is unknown."""
+def hmac_function(key: bytes, hash_name: str) -> Callable[[bytes], bytes]:
+    """Return a function that computes HMACs. Raises InvalidRequest if the hash algorithm is unknown."""
     name = HASHES.get(hash_name)
     if name is None:
         raise InvalidRequest(
             "algorithm cannot be none" if hash_name == "none" else f'invalid hash algorithm "{hash_name[:64]}"'
         )
-    return hmac.digest(key, data, name)
+    keyed = HMAC(key, getattr(hashes, name.upper())())  # Copying it takes a third of the time of a new one.
+
+    def compute(data: bytes) -> bytes:
+        code = keyed.copy()
+        code.update(data)
+        return code.finalize()
+
+    return compute
 
 
 def compute_cmac(key: bytes, data: bytes, length: int) -> bytes:
@@ -75,11 +85,10 @@ class MacRoutes(KeyStore):
     async def hmac(self, req: Request, p: Hmac) -> Response | dict[str, Any]:
         """Compute the HMAC of data, or of each item of a batch. Every key has a separate secret for this."""
         key, number = await self._key_and_version(req, p)
-        secret, name = key.versions[number].hmac_key, p.urlalgorithm or p.algorithm
-        compute_hmac(secret, b"", name)  # reject an invalid algorithm once for the whole batch
+        compute_hmac = hmac_function(key.versions[number].hmac_key, p.urlalgorithm or p.algorithm)
 
         def compute(data: bytes) -> dict[str, Any]:
-            return {"hmac": encode_versioned(number, compute_hmac(secret, data, name))}
+            return {"hmac": encode_versioned(number, compute_hmac(data))}
 
         if p.batch_input is not None:
             return await batch.process_batch(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cache
 from typing import Annotated, Any
 
 from cryptography.exceptions import InvalidSignature
@@ -16,7 +17,7 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.toolkit.tools import THREAD_THRESHOLD_BYTES
 from . import batch
-from .macs import check_cmac, compute_cmac, compute_hmac, item_mac_length, macs_equal
+from .macs import check_cmac, compute_cmac, hmac_function, item_mac_length, macs_equal
 from .named_key import BAD_CONTEXT, Key
 from .sign_routes import SchemeParams, signing_key
 from .store import KeyStore
@@ -114,12 +115,13 @@ def _hmac_verifier(key: Key, p: Verify) -> Verifier:
     name = p.hash_name
     is_empty = any(field in p.given and not getattr(p, field) for field in ("algorithm", "hash_algorithm"))
     vault_would_reject("hash_algorithm must be omitted instead of empty or null", when=is_empty and not p.urlalgorithm)
-    compute_hmac(b"", b"", name)  # reject an invalid algorithm once for the whole batch
+    function_of = cache(lambda number: hmac_function(key.versions[number].hmac_key, name))
+    function_of(key.latest_version)  # reject an invalid algorithm once for the whole batch
 
     def check(item: batch.Item, data: bytes) -> bool:
         number, text = key.split_versioned(batch.text_field(item, "hmac"), "HMAC")
         provided = decode_input(text, "unable to decode verification HMAC as base64")
-        return macs_equal(compute_hmac(key.versions[number].hmac_key, data, name), provided)
+        return macs_equal(function_of(number)(data), provided)
 
     return check
 

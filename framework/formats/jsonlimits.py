@@ -65,17 +65,18 @@ class Reader:
             limits.max_json_object_entry_count * 5,
             limits.max_json_array_element_count * 2,
         )
-        self._safe_size_for_structure = min(self._safe_size_for_counts, limits.max_json_depth)
 
     def loads(self, raw: bytes) -> Any:
         """Parse a JSON text like ``jsontext.loads``. Raises LimitExceeded, or ValueError for invalid JSON."""
         size = len(raw)
         if size > self._safe_size_for_totals:
             self._check_totals(raw)
-        if size <= self._safe_size_for_structure or not self._may_exceed_limits(raw):
-            return jsontext.loads_flat(raw)
-        value = jsontext.loads(raw)
-        self._check_structure(value, self.limits.max_json_depth)
+        max_depth = int(self.limits.max_json_depth)
+        may_be_too_deep = size > max_depth and jsontext.count_open_brackets(raw) > max_depth
+        value = jsontext.loads_flat(raw)
+        if may_be_too_deep and jsontext.is_deeper(value, max_depth):
+            raise LimitExceeded("exceeded max depth", "max_json_depth", max_depth)
+        self.check_piece(raw, value)
         return value
 
     def _check_totals(self, raw: bytes) -> None:
@@ -98,24 +99,20 @@ class Reader:
 
     def check_piece(self, raw: bytes, value: Any) -> None:
         """Raise LimitExceeded if something in ``value`` exceeds a limit other than the depth. ``raw`` is its text."""
-        if len(raw) > self._safe_size_for_structure and self._may_exceed_limits(raw):
-            self._check_structure(value, math.inf)
+        if len(raw) > self._safe_size_for_counts and self._may_exceed_limits(raw):
+            self._check_structure(value)
 
     def _may_exceed_limits(self, raw: bytes) -> bool:
-        """Return whether a cheap scan suggests that the text could exceed a depth, length or count limit."""
+        """Return whether a cheap scan suggests that the text could exceed a length or count limit."""
         limits = self.limits
-        return (
-            len(raw) > limits.max_json_string_value_length
-            or jsontext.count_open_brackets(raw) > limits.max_json_depth
-            or jsontext.count_byte(raw, b",")
-            >= min(limits.max_json_object_entry_count, limits.max_json_array_element_count)
+        return len(raw) > limits.max_json_string_value_length or jsontext.count_byte(raw, b",") >= min(
+            limits.max_json_object_entry_count, limits.max_json_array_element_count
         )
 
-    def _check_structure(self, value: Any, max_depth: float) -> None:
-        """Walk a parsed value, and raise LimitExceeded if its depth, a string or a container exceeds its limit."""
+    def _check_structure(self, value: Any) -> None:
+        """Walk a parsed value, and raise LimitExceeded if a string or a container exceeds its limit."""
         max_length = self.limits.max_json_string_value_length
         level: list[Any] = [value]
-        depth = 0
         while level:
             next_level: list[Any] = []
             for item in level:
@@ -126,9 +123,6 @@ class Reader:
                     raise LimitExceeded(
                         f"a string of {len(item.encode())} bytes", "max_json_string_value_length", max_length
                     )
-            depth += 1
-            if depth > max_depth and any(isinstance(item, dict | list) for item in level):
-                raise LimitExceeded("exceeded max depth", "max_json_depth", max_depth)
             level = next_level
 
     def check_count(self, value: dict[str, Any] | list[Any]) -> None:

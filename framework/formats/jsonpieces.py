@@ -28,7 +28,8 @@ _UNLIMITED = Limits(**{limit_field.name: math.inf for limit_field in fields(Limi
 _WINDOW_BYTES = 16 << 10  # bytes that are searched for brackets in one step
 _TIME_SLICE_SECONDS = 0.001  # how long to run before yielding
 _MAX_ESCAPE_BYTES = 6  # the longest encoding of one byte: \\u0041
-_BRACKET = re.compile(rb"[][{}]")
+# A batch is a run of objects without brackets inside, which needs no step for each.
+_BRACKET = re.compile(rb"(\{[^][{}]*+\}(?:,\s*+\{[^][{}]*+\})*+)|[][{}]")
 _ARRAY, _ARRAY_END = b"[]"
 _OPENING = b"[{"
 _MARK = secrets.token_hex(16)  # a string that no client can know
@@ -36,7 +37,6 @@ _QUOTED = b'"%b"' % _MARK.encode()
 _FIRST = {True: b"[", False: b"{"}
 _CONTINUED = {True: b"[null", False: b"{%b:null" % _QUOTED}
 _END = {True: b"]", False: b"}"}
-_CONTAINERS = frozenset({dict, list})
 _OPEN_END = {True: b"null]", False: b"%b}" % _QUOTED}
 
 
@@ -119,12 +119,13 @@ class _IncrementalParser:
                 if index > full:
                     self._cut(offset, text, done, index)
                     full = self._long[-1].start + MAX_PIECE_BYTES - offset
-                done = index + 1
+                done = match.end()
                 bracket = text[index]
                 if bracket in _OPENING:
-                    short.append(offset + done if bracket == _ARRAY else -offset - done)
-                    if len(short) + len(self._long) - 1 > max_depth:
+                    if len(short) + len(self._long) > max_depth:
                         raise LimitExceeded("exceeded max depth", "max_json_depth", max_depth)
+                    if not match.lastindex:
+                        short.append(offset + done if bracket == _ARRAY else -offset - done)
                 elif not short:
                     self._close_container(offset + index, is_list=bracket == _ARRAY_END)
                     full = self._long[-1].start + MAX_PIECE_BYTES - offset
@@ -235,9 +236,9 @@ def _serialize_chunks(value: Any) -> Iterator[bytes]:
         item = stack.pop()
         if type(item) is bytes:
             yield item
-        elif type(item) not in _CONTAINERS:
+        elif type(item) not in jsontext.CONTAINERS:
             yield jsontext.dumps_as_sent([item])[1:-1]  # small numbers are only detected inside a container
-        elif _CONTAINERS.isdisjoint(map(type, item.values() if type(item) is dict else item)):
+        elif jsontext.CONTAINERS.isdisjoint(map(type, item.values() if type(item) is dict else item)):
             yield from _serialize_flat_chunks(item)
         elif type(item) is dict:
             stack.append(b"}")

@@ -20,6 +20,7 @@ some more for the envelope of a response that contains all of them."""
 
 _DIGITS_ONLY = bytes(ord("0") if code in b"0123456789" else ord(" ") for code in range(256))
 _LONG_NUMBER = b"0" * 19  # the shortest run of digits that may not fit in 64 bits
+CONTAINERS = frozenset({dict, list})
 _TOO_DEEP = "exceeded max depth"
 _DECIMAL_PLACES = 6
 _MAYBE_SMALL = re.compile(rb"[:,[]-?\d[\d.]*e-")  # may also be in a string, but rarely is
@@ -33,8 +34,8 @@ def loads(raw: bytes) -> Any:
     the range of a double or with more than 4300 digits, and more than MAX_DEPTH levels.
     """
     value = loads_flat(raw)
-    if len(raw) > MAX_DEPTH and count_open_brackets(raw) > MAX_DEPTH:
-        _check_depth(value)
+    if len(raw) > MAX_DEPTH and count_open_brackets(raw) > MAX_DEPTH and is_deeper(value, MAX_DEPTH):
+        raise ValueError(_TOO_DEEP)
     return value
 
 
@@ -163,16 +164,16 @@ def _reject_constant(name: str) -> Any:
     raise ValueError(f"{name} is not a valid JSON value")
 
 
-def _check_depth(value: Any) -> None:
-    """Raise ValueError if ``value`` is nested more deeply than ``MAX_DEPTH``."""
+def is_deeper(value: Any, levels: int) -> bool:
+    """Return whether parsed JSON has more than this many levels of arrays and objects."""
     level: list[Any] = [[value]]
-    for _ in range(MAX_DEPTH + 1):
+    for _ in range(levels + 1):
         level = [
             inner
             for outer in level
-            for inner in (outer.values() if isinstance(outer, dict) else outer)
-            if isinstance(inner, dict | list)
+            for inner in (outer.values() if type(outer) is dict else outer)
+            if type(inner) in CONTAINERS
         ]
         if not level:
-            return
-    raise ValueError(_TOO_DEEP)
+            return False
+    return True

@@ -14,8 +14,6 @@ from ..stored_record import StoredRecord
 
 R = TypeVar("R", bound=StoredRecord)
 
-_CACHE_SIZE = 2000
-
 
 class Folder(Generic[R]):
     """The records under the storage prefix ``path``, which ends in a slash. ``builtin`` records exist even if they are
@@ -25,7 +23,7 @@ class Folder(Generic[R]):
     def __init__(self, path: str, record: type[R], builtin: Mapping[str, R] = MappingProxyType({})) -> None:
         self.path = path
         self.builtin = builtin
-        self.decode = Memo[R](lambda _, raw: record.load(raw), _CACHE_SIZE, idle_seconds=IDLE_SECONDS)
+        self.decode = Memo[R](lambda _, raw: record.load(raw), idle_seconds=IDLE_SECONDS)
 
     async def get(self, view: ReadView, name: str) -> R | None:
         """Return the stored record ``name``, or else the built-in one of that name, or None."""
@@ -34,7 +32,8 @@ class Folder(Generic[R]):
 
     async def names(self, view: ReadView) -> list[str]:
         """Return all names, sorted."""
-        return sorted({*self.builtin, *await view.list(self.path)})
+        names = await view.list(self.path)
+        return sorted({*self.builtin, *names}) if self.builtin else names
 
     async def items(self, view: ReadView) -> AsyncIterator[tuple[str, R]]:
         """Yield all records with their names, sorted by name."""

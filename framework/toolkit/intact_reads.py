@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import cast
 
 from ...common.errors import CorruptEntry, DamagedEntry, ReadOnlyStorage
-from ..storage import ReadView
+from ..storage import ReadView, View
 
 Decrypt = Callable[[str, bytes], bytes]
 """Returns the value of an entry, given its key and its ciphertext. Raises CorruptEntry."""
@@ -51,6 +52,9 @@ class IntactView:
         except DamagedEntry:
             self.skipped.add(key)
             return None
+
+    async def list_tree(self, prefix: str) -> list[str]:
+        return await cast("View", self._view).list_tree(prefix)
 
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
         return await self._view.list(prefix, after, limit)

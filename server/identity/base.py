@@ -65,24 +65,23 @@ class AliasFormatter:
 
     def format_alias(self, alias: Alias, owner_id: str) -> dict[str, Any]:
         """Format an alias for a read response. ``owner_id`` is the ID of its entity or group."""
-        return {
-            **self.describe_mount(alias),
-            "canonical_id": owner_id,
+        return self.format_list_entry(alias, owner_id) | {
             "creation_time": rfc3339(alias.creation_time),
             "custom_metadata": alias.custom_metadata,
             "id": alias.id,
             "last_update_time": rfc3339(alias.last_update_time),
-            "local": False,
             "merged_from_canonical_ids": alias.merged_from or None,
-            "metadata": alias.metadata or None,
-            "name": alias.name,
         }
 
     def format_list_entry(self, alias: Alias, owner_id: str) -> dict[str, Any]:
-        data = self.format_alias(alias, owner_id)
-        for name in ("creation_time", "id", "last_update_time", "merged_from_canonical_ids"):
-            del data[name]
-        return data | {"custom_metadata": alias.custom_metadata or None}
+        return {
+            "canonical_id": owner_id,
+            "custom_metadata": alias.custom_metadata or None,
+            "local": False,
+            "metadata": alias.metadata or None,
+            **self.describe_mount(alias),
+            "name": alias.name,
+        }
 
 
 def list_response(info: dict[str, Any]) -> Response:

@@ -231,8 +231,8 @@ class SealCore:
 
     async def initialized(self) -> bool:
         """Return whether the store has a keyring, or will receive one from a cluster that this node is joining."""
-        if self._shared_database is not None and not self.sealed:
-            return True  # health checks must not wait for the database
+        if not self.sealed:
+            return True  # health checks must not wait for the disk or the database
         return self.pending_join is not None or await self.barrier.initialized()
 
     async def check_clients_may_initialize(self) -> None:

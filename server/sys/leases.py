@@ -11,6 +11,7 @@ from ...framework import Field, NoParams, Params, Response, list_, read, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.messages import tidying
 from ...framework.metrics import Metrics
+from ...framework.storage import merge_listings
 from ...framework.toolkit.intact_reads import IntactView
 from ...framework.wire import SECONDS
 from ..access.leases.lease import LeaseEntry, account_name, namespace_id_of
@@ -102,11 +103,11 @@ class LeaseRoutes(RouteGroup):
     async def list_leases(self, req: CoreRequest, p: ListParams) -> dict[str, Any]:
         """List the IDs of the leases under a path."""
         children, prefixes = self.leases.index.children, await self._stored_prefixes(req, p.prefix)
-        prefix_by_key = {key: prefix for prefix in prefixes for key in await children(prefix)}
-        listing: dict[str, Any] = {"keys": existing(sorted(prefix_by_key))}
+        listings = {prefix: await children(prefix) for prefix in prefixes}
+        listing: dict[str, Any] = {"keys": existing(merge_listings([*listings.values()]))}
         if p.accounts:
             listing["key_info"], yielder = {}, CooperativeYield()
-            for key, prefix in prefix_by_key.items():
+            for key, prefix in {key: prefix for prefix, names in listings.items() for key in names}.items():
                 await yielder.maybe_yield()
                 entry = await self.leases.get(IntactView(root_view(req)), f"{prefix.rstrip('/')}/{key}")
                 if isinstance(entry, LeaseEntry) and (name := account_name(entry.internal)):

@@ -21,6 +21,7 @@ from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup
 from .rule_descriptions import describe_rule
 
+_WILDCARD = re.compile(r"\*|(?:^|/)\+|\{\{")
 _MAX_WARNINGS = 10
 _POLICIES_PATH = "sys/policies/acl/"
 # Policies from Vault Enterprise name paths in these mounts that do not exist here, which should not cause warnings.
@@ -83,7 +84,7 @@ async def rules_without_effect(router: Router, policy: Policy) -> list[str]:
 
 def _mount_of(router: Router, path: str) -> Mount | None:
     """Return the mount that contains everything that a rule's path can match."""
-    literal_prefix = re.split(r"\*|(?:^|/)\+|\{\{", path, maxsplit=1)[0]
+    literal_prefix = _WILDCARD.split(path, maxsplit=1)[0]
     match = router.match(literal_prefix)
     return match[0] if match is not None and path.startswith(match[0].point) else None
 

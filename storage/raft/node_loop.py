@@ -247,9 +247,10 @@ class NodeLoop:
         self._flush_started_at = inf if self.raft.log.is_durable else self._clock()
         error = flush.exception()
         if error is None:
-            if not can_commit.done():
+            if can_commit.done():
+                self.wake()  # messages may be waiting in the outbox
+            else:
                 can_commit.set_result(None)
-            self.wake()  # messages may be waiting in the outbox
         elif can_commit.done():
             self._call_next_cycle(partial(_raise, error))
         else:

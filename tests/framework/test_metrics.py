@@ -68,9 +68,9 @@ def test_quantiles_drop_values_after_two_intervals(metrics):
     timing = metrics.timing("t")
     timing.observe(5.0)
     metrics.end_interval(10.0)
-    assert timing.recent_samples == (5.0,)
+    assert timing.last.recent + timing.current.recent == (5.0,)
     metrics.end_interval(20.0)
-    assert timing.recent_samples == ()
+    assert timing.last.recent + timing.current.recent == ()
 
 
 def test_gauges_are_evaluated_on_read(metrics):

@@ -8,7 +8,6 @@ policy gets a warning.
 from __future__ import annotations
 
 import re
-from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
@@ -151,8 +150,9 @@ class _StanzaParser:
         for item in block.items:
             if item.key not in _KEYS:
                 raise HclError(f'invalid key "{item.key}"', item.line)
-        for key, count in Counter(item.key for item in block.items if not item.labels).items():
-            if count > 1 and key != "control_group":
+        keys = [item.key for item in block.items if not item.labels]
+        for key in dict.fromkeys(keys):
+            if (count := keys.count(key)) > 1 and key != "control_group":
                 effect = "the values are combined" if key in _LIST_KEYS else "only the last value is used"
                 self.warn(f"{key} is specified {count} times: {effect}. Vault 2 rejects this", self.line)
         self.check_path()
@@ -197,7 +197,7 @@ class _StanzaParser:
             self.warn("no request has a path with two leading slashes: this rule has no effect", self.line)
         if "*" in self.path[:-1]:
             self.warn("'*' is only a wildcard as the last character: here it is a literal character", self.line)
-        if any("+" in part and part != "+" for part in self.path.split("/")):
+        if "+" in self.path and any("+" in part and part != "+" for part in self.path.split("/")):
             self.warn("'+' is only a wildcard as a whole segment: here it is a literal character", self.line)
 
     def list_values(self, block: Block, key: str, types: tuple[type, ...]) -> Iterable[object]:

@@ -93,8 +93,9 @@ class PolicyStore:
         """List the policy names that start with ``prefix``. ``root``, which exists only in the root namespace, comes
         last.
         """
-        names = [unescape(name) for name in await view.list(self._prefix)]
-        return [name for name in [*names, *self._builtin.keys() & {"root"}] if name.startswith(prefix)]
+        names = [unescape(name) if "%" in name else name for name in await view.list(self._prefix)]
+        names += self._builtin.keys() & {"root"}
+        return [name for name in names if name.startswith(prefix)] if prefix else names
 
     async def get(self, view: ReadView, name: str) -> StoredPolicy | None:
         """Return a built-in or stored policy, or None if it does not exist or has expired."""

@@ -34,7 +34,7 @@ class Area:
 
     async def list_tree(self, prefix: str) -> list[str]:
         """List the committed keys at any depth below ``prefix``, which ends in a slash, relative to it."""
-        return await self._store.list_tree(self._view.check(prefix))
+        return await self._view.list_tree(prefix)
 
     def run(self, work: Callable[[View], Awaitable[T]]) -> Awaitable[T]:
         """Run ``work`` on the area in a new transaction, and retry it after a conflict."""

@@ -243,7 +243,7 @@ class AliasRoutes(RouteGroup):
         info = {
             alias.id: mounts.format_list_entry(alias, id_) async for id_, owner in records for alias in owner.aliases
         }
-        return list_response(dict(sorted(info.items())))
+        return list_response({id_: info[id_] for id_ in sorted(info)})
 
     async def _set_group_alias(self, req: CoreRequest, group: Group, alias: Alias | None, stored: Group | None) -> None:
         """Store a group with a different alias, or without one. ``stored`` is None for a new group."""

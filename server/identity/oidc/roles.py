@@ -100,7 +100,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
     async def _verify_token(self, req: CoreRequest, p: IntrospectParams) -> None:
         """Raise ValueError unless the token's signature, audience, issuer, expiry and entity are all valid."""
         jwks = await self.jwks(req.storage, await self.oidc.keys.names(req.storage))
-        claims = await asyncio.to_thread(signing.verify, p.token, jwks)
+        claims = signing.verify(p.token, jwks)
         if p.client_id and claims.get("aud") != p.client_id:
             raise ValueError("error validating claims: the token is for another audience (aud)")
         if claims.get("iss") != await self.issuer(req):

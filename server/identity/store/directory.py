@@ -5,6 +5,7 @@ layout.
 from __future__ import annotations
 
 import secrets
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import AsyncIterator, Container, Iterable
 from contextlib import suppress
@@ -210,13 +211,12 @@ class GroupStore(Directory[Group]):
 
     async def member_counts(self, area: Area, group_ids: Container[str]) -> Counter[str]:
         """Count the member entities of all groups, which have these IDs. Raises StorageDamaged."""
-        counts = Counter[str]()
-        for name in await area.list_tree(self._members):
-            group_id = name.partition("/")[0]
-            if group_id not in group_ids and group_id not in counts:
+        names = await area.list_tree(self._members)
+        counts = Counter([name.partition("/")[0] for name in names])
+        for group_id in counts:
+            if group_id not in group_ids:
                 # This may be the marker of another group, with a flipped bit in its key. It then does not decrypt.
-                await area.committed.get(self._members + name)
-            counts[group_id] += 1
+                await area.committed.get(self._members + names[bisect_left(names, group_id)])
         return counts
 
     async def effective_members(self, view: ReadView, group_id: str) -> set[str]:

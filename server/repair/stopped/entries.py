@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import chain, filterfalse, islice
@@ -57,6 +58,9 @@ class _SalvageView(UncachedView):
     def __init__(self, salvage: Salvage, barrier: Barrier) -> None:
         super().__init__(_Ciphertexts(salvage), barrier.decrypt)
         self._salvage, self._barrier = salvage, barrier
+
+    async def list_tree(self, prefix: str) -> list[str]:
+        return [key.removeprefix(prefix) for key in self._salvage.table.keys(prefix, "", sys.maxsize - 1)]
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         self._salvage.put(key, self._barrier.encrypt(key, value))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from itertools import filterfalse
 from pathlib import Path
 from threading import Lock
 
@@ -124,15 +125,10 @@ class Overlay:
         """Return up to ``limit`` sorted keys that start with ``prefix`` and sort after ``after``, including buffered
         changes."""
         changed = self._changes_under(prefix, after)
-        keys = set(self._table.keys(prefix, after, limit + len(changed)))
-        is_exhausted = len(keys) < limit + len(changed)
-        last_stored_key = "" if is_exhausted else max(keys)
-        for key, exists in changed.items():
-            if not exists:
-                keys.discard(key)
-            elif is_exhausted or key < last_stored_key:
-                keys.add(key)
-        return sorted(keys)[:limit]
+        stored = self._table.keys(prefix, after, limit + len(changed))
+        is_exhausted = len(stored) < limit + len(changed)
+        added = (key for key, exists in changed.items() if exists and (is_exhausted or key <= stored[-1]))
+        return sorted([*filterfalse(changed.__contains__, stored), *added])[:limit]
 
     def _changes_under(self, prefix: str, after: str = "") -> dict[str, bool]:
         """Map the buffered keys under ``prefix`` and after ``after`` to whether they exist."""

@@ -9,7 +9,7 @@ import hmac
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.engines.transit.macs import HASHES, compute_cmac, compute_hmac
+from caveau.engines.transit.macs import HASHES, compute_cmac, hmac_function
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 
@@ -145,6 +145,10 @@ async def test_large_input_is_hashed_in_a_thread(transit, monkeypatch):
         code = (await transit("update", "hmac/k", input=data)).data["hmac"]
         assert (await transit("update", "verify/k", input=data, hmac=code)).data["valid"]
         assert len(hops) == expected
+
+
+def compute_hmac(key, data, name):
+    return hmac_function(key, name)(data)
 
 
 async def _record_thread_call(hops, work, *args):

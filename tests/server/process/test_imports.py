@@ -19,6 +19,8 @@ UNUSED = """
     caveau.server.identity.passkeys caveau.server.offline caveau.server.process.workers
     caveau.server.sys.counters caveau.server.sys.host caveau.server.sys.plugins caveau.server.sys.policies
 """
+MAX_OWN_MODULES = 467
+"""Loading modules is most of a start. Raise this only for one that every server needs."""
 
 
 def test_a_dev_server_responds_without_importing_unused_features(tmp_path):
@@ -30,6 +32,7 @@ def test_a_dev_server_responds_without_importing_unused_features(tmp_path):
         run.end()
     assert "caveau.engines.kv" in imported
     assert not imported.intersection(UNUSED.split())
+    assert sum(name.startswith("caveau.") for name in imported) <= MAX_OWN_MODULES
     assert all(map(find_spec, UNUSED.split()))  # a renamed module must not pass unnoticed
 
 

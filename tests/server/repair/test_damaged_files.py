@@ -6,7 +6,7 @@ import asyncio
 import re
 import sqlite3
 import struct
-from contextlib import asynccontextmanager, closing, suppress
+from contextlib import asynccontextmanager, closing, nullcontext, suppress
 
 import orjson
 import pytest
@@ -91,6 +91,25 @@ async def test_a_clients_listing_does_not_omit_a_secret_with_a_damaged_key(tmp_p
         await restarted.unseal()
         with suppress(StorageDamaged):  # some damage does not mislead the search
             assert (await restarted.call("list", "kv-v2/metadata/")).data["keys"] == [*"abc", "d/", *"efg"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [("a/b/2", "a/c/2"), ("a/f/1", "a/d/1"), ("a/b/1", "`/b/1"), ("a/f/2", "c/f/2"), ("h/1", "i/1"), ("h/1", "h/1")],
+)
+async def test_a_scan_does_not_show_a_secret_in_another_folder(tmp_path, old, new):
+    paths = ["h/0", "h/1", "a/f/1", "a/f/2", "a/b/1", "a/b/2"]
+    async with on_disk("sqlite", tmp_path) as server:
+        for path in paths:
+            await put(server, path, "1")
+    file, *keys = tmp_path / "caveau.sqlite3", *(f"/metadata/{path}".encode() for path in (old, new))
+    await asyncio.to_thread(lambda: file.write_bytes(file.read_bytes().replace(*keys)))
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys, restarted.root = server.keys, server.root
+        await restarted.unseal()
+        with pytest.raises(StorageDamaged) if old != new else nullcontext():
+            keys = (await restarted.call("scan", "kv-v2/metadata/")).data["keys"]
+            assert [key for key in keys if "/" in key] == paths
 
 
 async def test_a_damaged_key_in_a_neighboring_folder_prevents_no_unseal_and_no_revocation(tmp_path):

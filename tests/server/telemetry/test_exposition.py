@@ -21,7 +21,8 @@ def metrics():
 
 
 def render_json(metrics, config=NO_HOSTNAME, now=1_700_000_007.0):
-    return as_json(collect(metrics, Naming(config, "box-1"), now, [value("runtime.sys_bytes", 5)]))
+    metrics.gauges("memory", lambda: [value("runtime.sys_bytes", 5)])
+    return as_json(collect(metrics, Naming(config, "box-1"), now))
 
 
 def families(metrics, config=NO_HOSTNAME):

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Sequence
 from typing import Any
 
 import pytest
-from caveau.common.errors import Conflict, StoreError
+from caveau.common.errors import Conflict, NeedsLeader, StoreError
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
 from caveau.storage.transaction import Transaction
@@ -286,3 +286,18 @@ async def test_a_listing_of_a_tree_shows_only_durable_keys(held: HeldStore, flyi
     await held.complete()
     await commit
     assert await flying.list_tree("f/") == ["a/2", "b", "c/1"]
+
+
+async def test_a_standby_leaves_a_tree_that_changes_during_its_walk_to_the_leader(monkeypatch) -> None:
+    """Otherwise, it would start again for as long as the leader writes."""
+    await (physical := InmemStore()).open()
+    standby = Store(physical, ReversingCipher(), follows=True)
+    assert await standby.list_tree("f/") == []
+
+    async def keys(*_):
+        standby.invalidate(["f/a"])
+        return []
+
+    monkeypatch.setattr(physical, "keys", keys, raising=False)
+    with pytest.raises(NeedsLeader):
+        await standby.list_tree("f/")
