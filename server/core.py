@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import import_module
 from time import perf_counter
@@ -54,6 +54,7 @@ if TYPE_CHECKING:
     from .cluster.cluster import Cluster
     from .cluster.node import ClusterNode
     from .config import ServerConfig
+    from .http.http_request import HttpRequest
     from .http.listeners import Listener
     from .namespaces.namespaces import Namespaces
     from .telemetry.tracing import Tracing
@@ -163,6 +164,16 @@ class Core(Components):
         if self.tenant is None and (ops is None or op == "help") and not self.role.is_standby:
             raise Unavailable(self.role.failure) if self.role.failure else Sealed
 
+    def dispatch(self, request: HttpRequest, logical_request: LogicalRequest) -> Awaitable[Response]:
+        """Handle a client's request here or on the active node, as the role decides."""
+        return (self.failover or self.role.handle)(request, logical_request)
+
+    async def is_oidc_client_origin(self, path: str, origin: str) -> bool:
+        """Return whether the path is an endpoint of an OIDC provider that has a client with this origin."""
+        from .wiring.oidc_origins import is_client_origin
+
+        return self.namespaces is not None and await is_client_origin(self.namespaces, path, origin)
+
     async def handle(self, request: LogicalRequest) -> Response:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and request.outcome.span is None:
@@ -247,7 +258,7 @@ class Core(Components):
         if self.ha is not None:
             await self.ha.post_unseal(barrier)
         await self.storage_monitor.start()
-        await (self.resume() if self.raft is None else self.raft.healer.load_or_wait(self.resume))
+        await (self.resume() if self.healer is None else self.healer.load_or_wait(self.resume))
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.current.cluster["cluster_name"])
 
@@ -318,7 +329,9 @@ class Core(Components):
         if old is not None:
             old.in_service = False
         clients = unsealed.ClientCounter(namespaces, lambda: self.client_counting.value)
-        self.pipeline = unsealed.Pipeline(namespaces, self.audit, clients, self.is_public_status)
+        self.pipeline = unsealed.Pipeline(
+            namespaces, self.audit, clients, self.is_public_status, unsealed.execute_despite_damage
+        )
         self.tenant = namespaces.root
         self.on_role(namespaces)
         self.on_public_address()

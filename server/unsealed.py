@@ -7,10 +7,12 @@ from .access.logins import token_auth  # noqa: F401  # every namespace has it
 from .audit.client_counts.counter import ClientCounter
 from .namespaces.namespaces import Namespaces
 from .pipeline.pipeline import Pipeline
+from .repair.requests import execute_despite_damage
 
 __all__ = [
     "ClientCounter",
     "Namespaces",
     "Pipeline",
+    "execute_despite_damage",
     "store_abandoned",
 ]

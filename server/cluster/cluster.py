@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -29,7 +29,6 @@ from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
 from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials, peer_certificate
 from .cluster_metrics import ClusterMetrics
-from .healing import Healer
 from .joining import Joiner
 from .key_erasure import KeyErasure
 from .local_node import AuditUnseal, MemberRecord
@@ -43,6 +42,17 @@ from .store import ClusterStore
 
 _TICK_SECONDS = 1.0
 _NO_QUORUM_WARNING_TICKS = 10  # when a cluster starts, its nodes need a moment to find each other
+
+
+class Healer(Protocol):
+    """Repairs this node's storage, and starts and stops with the node. See ``server/damage/``."""
+
+    @property
+    def is_waiting_to_unseal(self) -> bool: ...
+    def start(self) -> None: ...
+    def post_unseal(self) -> None: ...
+    async def pre_seal(self) -> None: ...
+    async def close(self) -> None: ...
 
 
 class Cluster(ClusterNode):
@@ -226,7 +236,6 @@ class Cluster(ClusterNode):
         metrics.gauges("autopilot", self.autopilot.gauges)
         self.admission = Admission(self, seal)
         self.joining = Joiner(self, seal)
-        self.healer = Healer(self.store, seal)
         self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.has_peer_unseal else None
 
     async def start(self) -> None:
@@ -274,7 +283,7 @@ class Cluster(ClusterNode):
             raise Unavailable(status.failure)
         self._barrier = barrier
         await self.load_disk_id()
-        self.healer.local.post_unseal()
+        self.healer.post_unseal()
         await self.rotation.open()
         await self.renew_certificate()
         await self.start_networking()
@@ -286,7 +295,7 @@ class Cluster(ClusterNode):
         certificate.
         """
         await tasks.cancel_and_wait(*self._tasks)
-        await self.healer.local.pre_seal()
+        await self.healer.pre_seal()
         with contextlib.suppress(CaveauError):
             await self.step_down()
         if not self.healer.is_waiting_to_unseal:
@@ -433,9 +442,6 @@ class Cluster(ClusterNode):
         or this node's peer unseal data for reloading if they are affected.
         """
         self.state_changed.set()
-        # After a crash, the store can finish a restore while it opens, which is before the healer is created.
-        if keys is None and hasattr(self, "healer"):
-            self.healer.on_state_replaced()
         if keys is None or CA_KEY in keys:
             self.rotation.changed = True
         if self.peer_unseal is not None and (keys is None or NODE_PREFIX + self.node in keys):

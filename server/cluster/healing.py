@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -18,10 +18,11 @@ from ...framework.concurrency import tasks
 from ...storage.barrier import CorruptEntry
 from ...storage.digest import DigestMismatch
 from ...storage.health import Finding
+from ...storage.raft.interface import Listener
 from ...storage.raft.log.wal import INCOMPLETE_MARKER
+from ..cluster.store import ClusterStore
 from ..seal.root_key import UNENCRYPTED_KEYS
 from .local_healing import LocalHealer
-from .store import ClusterStore
 
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
@@ -37,7 +38,7 @@ _RECOVERING = (
 )
 
 
-class Healer:
+class Healer(Listener):
     """Drives the repair of this node. It runs no task while the node is healthy."""
 
     def __init__(self, store: ClusterStore, seal: SealCore) -> None:
@@ -60,15 +61,29 @@ class Healer:
         engine.on_damage_change = self.start
         engine.on_damaged_snapshot = lambda error: self._tasks.spawn(self._report(error))
         engine.check_snapshots_with(self._check_entry)
+        engine.subscribe(self)
 
     @property
     def is_damaged(self) -> bool:
         return self._engine.is_damaged
 
+    def has_unreliable_data(self) -> bool:
+        """Return whether this node must leave requests to another, because its entries may be outdated or missing.
+
+        If all voters are damaged, the leader stays, so that there are no further elections.
+        """
+        return self._engine.is_damaged and (not self._engine.is_leader or self._has_healthy_successor())
+
     def start(self) -> None:
         """Start to watch the repair if this node is damaged."""
         if self._watch_task is None and not self._closed and self._engine.is_damaged:
             self._watch_task = tasks.essential(self._tasks.spawn(self._watch()))
+
+    def post_unseal(self) -> None:
+        self.local.post_unseal()
+
+    async def pre_seal(self) -> None:
+        await self.local.pre_seal()
 
     async def close(self) -> None:
         self._closed, self._root_key = True, None
@@ -104,7 +119,7 @@ class Healer:
         """
 
         def is_waiting() -> bool:
-            return self._is_state_file_damaged() and (self.must_step_down or not self._engine.is_leader)
+            return self._is_state_file_damaged() and self.has_unreliable_data()
 
         if self._watch_task is not None and is_waiting():
             await asyncio.wait({self._watch_task}, timeout=timeout_seconds)
@@ -115,9 +130,9 @@ class Healer:
                     "node. To seal this node, stop its process"
                 )
 
-    def on_state_replaced(self) -> None:
-        """Clear the findings about a state machine that a snapshot has replaced."""
-        self._health.clear_damage()
+    def on_applied(self, index: int, keys: Collection[str] | None) -> None:
+        if keys is None:  # A snapshot has replaced the state machine.
+            self._health.clear_damage()
 
     def _check_entry(self, key: str, value: bytes) -> None:
         """Decrypt an entry of a snapshot that is about to be sent, unless this node is sealed. Runs on a thread."""
@@ -159,12 +174,7 @@ class Healer:
 
     @property
     def must_step_down(self) -> bool:
-        """Whether this node leads although it is damaged and a healthy voter can take over.
-
-        It must not act as the active node then, because its entries may be outdated or missing. If all voters are
-        damaged, the leader stays, so that there are no further elections.
-        """
-        return self._engine.is_damaged and self._engine.is_leader and self._has_healthy_successor()
+        return self._engine.is_leader and self.has_unreliable_data()
 
     async def step_down(self) -> bool:
         """Transfer the leadership if ``must_step_down`` is true. Returns whether the node no longer leads."""

@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from ..http.http_request import HttpRequest
     from ..seal.unseal import SealCore
     from .engine import ClusterEngine
-    from .healing import Healer
     from .node import ClusterNode
     from .request_forwarder import RequestForwarder
     from .standby_reloader import StandbyReloader
@@ -61,6 +60,8 @@ _WAIT_TIMEOUT_SECONDS = 5.0  # how long a request waits for a leader, or for thi
 _POLL_INTERVAL_SECONDS = 0.02  # between attempts to reach the active node
 _DRAIN_TIMEOUT_SECONDS = 2.0  # for in-flight requests, before a leadership transfer
 _FORWARD_HEADER, _NO_FORWARDING_HEADER = "X-Vault-Forward", "X-Vault-No-Request-Forwarding"
+
+type Wait = Callable[[], Awaitable[object]]
 
 
 class _Routing(Enum):
@@ -101,7 +102,8 @@ class Leadership(Role):
         self._cluster: ClusterNode | None = None
         self._forwarder: RequestForwarder | None = None
         self.standby_reads = standby_reads
-        self.healer: Healer | None = None  # if this node has its own copy of the data
+        self.has_unreliable_data: Callable[[], bool] = lambda: False
+        """Whether this node's own copy of the data is damaged, and another node should be used instead."""
         self.is_sole_writer = False
         self._leader: str | None = None
         self._leaderless_since = inf  # in ``monotonic``
@@ -121,46 +123,41 @@ class Leadership(Role):
         self.failure = self._engine.status.failure
         self._forwarder.serve(cluster)
 
-    async def step_down(self, waiting_requests: int = 0) -> None:
+    async def step_down(self, waiting_requests: int = 0, wait_for_commits: Wait | None = None) -> None:
         """Transfer leadership after giving in-flight requests time to finish, because they could not commit afterwards.
 
         New requests wait for the next active node, so that clients see no errors. ``waiting_requests`` is the number of
-        in-flight requests that are themselves waiting for this call.
+        in-flight requests that are themselves waiting for this call. With ``wait_for_commits``, this node stops being
+        active before the transfer, which can fail for a long time, so that its background jobs end.
         """
         if self._transfer is not None:
             await asyncio.wait({self._transfer})
         if self._cluster is not None and not self.is_sole_writer and self.is_leader:
-            await self._after_draining(partial(self._hand_over, self._cluster), waiting_requests)
+            await self._after_draining(partial(self._hand_over, self._cluster, wait_for_commits), waiting_requests)
 
     @property
     def must_step_down(self) -> bool:
-        return self.healer is not None and self.healer.must_step_down
+        return self.has_unreliable_data() and self.is_leader
 
-    async def _hand_over(self, cluster: ClusterNode) -> None:
+    async def _hand_over(self, cluster: ClusterNode, wait_for_commits: Wait | None) -> None:
         # A leader that was paused while it drained may have been replaced without knowing it yet. That is no handover.
         with suppress(Unavailable):
             if self._engine.has_lease or await self._confirm_leadership():
                 self._late_writes.on_handover()
         try:
-            await self._stop_jobs_if_damaged()
+            namespaces = self._server.namespaces
+            if wait_for_commits and self.must_step_down and namespaces is not None and namespaces.active:
+                await self._discard_state(wait_for_commits)
             await cluster.step_down()
         finally:
             if self.is_leader:  # no other node has taken over
                 self._late_writes.on_leading(self._term)
 
-    async def _stop_jobs_if_damaged(self) -> None:
-        """Stop being the active node before the transfer, which can fail for a long time. Background jobs would
-        meanwhile act on entries that may be outdated or missing.
-        """
-        namespaces, healer = self._server.namespaces, self.healer
-        if healer is not None and healer.must_step_down and namespaces is not None and namespaces.active:
-            await self._discard_state(healer.wait_for_commits)
-
-    async def reload(self, wait_for_commits: Callable[[], Awaitable[object]]) -> None:
+    async def reload(self, wait_for_commits: Wait) -> None:
         """Load the stored data again, as after an election."""
         await self._after_draining(partial(self._discard_state, wait_for_commits), 0)
 
-    async def _discard_state(self, wait_for_commits: Callable[[], Awaitable[object]]) -> None:
+    async def _discard_state(self, wait_for_commits: Wait) -> None:
         # The engine does not report this node's own commits, so the new state would miss those that are in flight.
         self._switcher.on_leadership_lost()
         try:
@@ -287,9 +284,8 @@ class Leadership(Role):
         While no node has started it, retry for a few seconds, to outlast an election or a leadership transfer.
         """
         loop = asyncio.get_running_loop()
-        pause = self._transfer or (self.healer.local.attempt if self.healer else None)
-        if pause is not None and not self._server.node_local_route(logical_request):
-            await asyncio.wait({pause})
+        if self._transfer is not None and not self._server.node_local_route(logical_request):
+            await asyncio.wait({self._transfer})
         deadline = loop.time() + _WAIT_TIMEOUT_SECONDS
         while True:
             try:
@@ -297,18 +293,6 @@ class Leadership(Role):
             except NoActiveNode:
                 if loop.time() > deadline:
                     raise NoActiveNode(self._no_quorum_message()) from None
-            except StorageDamaged:  # a read can be repeated once a healthy node leads
-                can_repeat = logical_request.op in READ_OPERATIONS and not self._server.node_local_route(
-                    logical_request
-                )
-                if self.healer and self.healer.local.attempt:
-                    is_healed = await self.healer.local.heal()
-                    if logical_request.op not in READ_OPERATIONS:  # its handler may have had effects
-                        if not is_healed:  # another attempt would fail too
-                            raise
-                        raise Unavailable("this node has found damage in its storage; try again") from None
-                elif not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
-                    raise
             try:
                 await self._engine.read_index()
             except StoreError:
@@ -365,8 +349,6 @@ class Leadership(Role):
             return _Routing.LOCAL  # the node is sealed
         if (route := self._server.node_local_route(request)) is not None:
             if route.auth:
-                if self.healer is not None:
-                    await self.healer.require_reliable_entries(_WAIT_TIMEOUT_SECONDS)
                 await self._require_current()  # the token may have been revoked
             return _Routing.LOCAL
         if self.failure:
@@ -384,7 +366,7 @@ class Leadership(Role):
             raise NoActiveNode if not namespaces.active and leader is not None and leader.id == self.node else WrongTerm
         if (
             not self.standby_reads
-            or (self.healer is not None and self.healer.is_damaged)
+            or self.has_unreliable_data()
             or self._reloader.outdated
             or (self._cluster is not None and not self._cluster.receives_changes)
             or request.headers.get(_FORWARD_HEADER) == "active-node"

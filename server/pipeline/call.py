@@ -4,14 +4,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum, auto
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from ...common.errors import PermissionDenied, Sealed
 from ...common.records import record_class
-from ...framework import Lease, View
+from ...framework import Lease, Response, View
 from ...framework.messages import Caller
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
@@ -154,3 +154,11 @@ def new_call(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) ->
     assert route is not None
     needs_token = mount.engine.needs_token(route)
     return Call(request, tenant, mount, resolved.relative, route, resolved.captures, needs_token, resolved.names)
+
+
+class Execute(Protocol):
+    """Steps 5 to 10 of the pipeline. The hooks that it adds to ``after_commit`` are called after the commit."""
+
+    def __call__(
+        self, view: View, call: Call, after_commit: list[AfterCommit] | None = None, *, handler_view: View | None = None
+    ) -> Awaitable[Response | Restart]: ...

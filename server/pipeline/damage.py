@@ -3,41 +3,40 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable
-from typing import Protocol
 from urllib.parse import unquote
 
 from ...common.errors import DamagedEntry, PermissionDenied
 from ...framework import Response, View
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.store import Transaction
-from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
-from ..access.tokens.entry import TokenEntry
-from ..namespaces.tenant import Tenant
+from ..access.requests.request import AfterCommit, CoreRequest
 from .authorization import authenticate, load_policies
-from .call import Call, Restart
+from .call import Call, Execute, Restart
 
-LISTINGS = frozenset({"list", "scan"})
+_LISTINGS = frozenset({"list", "scan"})
 SKIPPED_WARNING = "Damaged storage entries were skipped, so this list may be incomplete. Run `caveau operator verify`."
 _IDENTITY_BY_ID = re.compile(r"namespaces/[^/]+/identity/(entity|group|alias|group-alias)/")
 """A write cannot create these under a given ID, so its second attempt would claim that the ID does not exist."""
 
 
-class Execute(Protocol):
-    def __call__(
-        self, view: View, call: Call, after_commit: list[AfterCommit] | None = None, *, handler_view: View | None = None
-    ) -> Awaitable[Response | Restart]: ...
-
-
-async def authenticate_if_intact(tenant: Tenant, view: View, request: LogicalRequest) -> TokenEntry | None:
-    """Authenticate a request that needs no token. A client that still sends its damaged token can log in again."""
+async def execute_despite_damage(
+    execute: Execute, view: View, call: Call, after_commit: list[AfterCommit] | None = None
+) -> Response | Restart:
+    """Execute a request. A listing skips damaged entries, and a request about a damaged entry can replace it."""
+    if after_commit is None:
+        return await (_skip_damaged(execute, view, call) if call.request.op in _LISTINGS else execute(view, call))
     try:
-        return await authenticate(tenant, view, request)
-    except DamagedEntry:
-        return None
+        return await execute(view, call, after_commit)
+    except DamagedEntry as error:
+        if not (isinstance(view, Transaction) and may_replace(call, error)):
+            raise
+        view.rollback()
+        after_commit.clear()
+        call.request.outcome.trials = ()
+        return await _replace_damaged(execute, error, view, call, after_commit)
 
 
-async def skip_damaged(execute: Execute, view: View, call: Call) -> Response | Restart:
+async def _skip_damaged(execute: Execute, view: View, call: Call) -> Response | Restart:
     """Execute a listing whose handler sees damaged entries as absent."""
     intact = IntactView(view)
     result = await execute(view, call, handler_view=intact)
@@ -46,7 +45,7 @@ async def skip_damaged(execute: Execute, view: View, call: Call) -> Response | R
     return result
 
 
-async def replace_damaged(
+async def _replace_damaged(
     execute: Execute, damaged: DamagedEntry, txn: Transaction, call: Call, after_commit: list[AfterCommit]
 ) -> Response | Restart:
     """Execute a request as if a damaged entry did not exist. Raises ``damaged`` unless the request replaces it."""

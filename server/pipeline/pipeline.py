@@ -20,7 +20,6 @@ from typing import Any, Final, NoReturn
 
 from ...common.errors import (
     CaveauError,
-    DamagedEntry,
     InvalidCredentials,
     InvalidRequest,
     LoginRefused,
@@ -29,7 +28,6 @@ from ...common.errors import (
     PermissionDenied,
     RateLimited,
     ServiceUnreachable,
-    StorageDamaged,
     Unavailable,
     UnsupportedOperation,
     UnsupportedPath,
@@ -47,7 +45,6 @@ from ..access.requests.control_group import NeedsApproval
 from ..access.requests.envelope import is_empty
 from ..access.requests.login_listener import check_own_account, check_served
 from ..access.requests.privileged import root_view
-from ..access.requests.quota_enforcement import forbid_revocation_quota, revocation_quota_owner
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
 from ..access.requests.wrapping import (
@@ -64,17 +61,17 @@ from ..namespaces.tenant import Tenant
 from .authorization import (
     authenticate,
     authorize,
-    authorize_without_body,
     error_without_route,
     load_policies,
 )
-from .call import WRITES, Call, Restart, new_call
+from .call import WRITES, Call, Execute, Restart, new_call
+from .call_checks import authorize_path, check_existence, look_up_token
 from .completion import complete_response
-from .damage import LISTINGS, authenticate_if_intact, may_replace, replace_damaged, skip_damaged
 from .denial_hints import key_shares_hint
 from .failed_logins import FailedLogins
 from .help import is_public, serve_help
 from .preconditions import check_absence
+from .rate_limits import is_rate_limited, quota_owner
 from .references import missing_policies
 from .resolution import resolve_request, validate_path
 from .token_uses import TokenUses
@@ -94,8 +91,13 @@ class Pipeline:
         audit: Broker,
         clients: ClientCounter,
         is_public_status: Callable[[LogicalRequest], bool],
+        despite_damage: Callable[[Execute, View, Call, list[AfterCommit] | None], Awaitable[Response | Restart]],
     ) -> None:
-        """``is_public_status`` recognizes the unauthenticated status requests, which are not audited."""
+        """``is_public_status`` recognizes the unauthenticated status requests, which are not audited.
+
+        ``despite_damage`` decides what a request does if it reads a damaged entry.
+        """
+        self._attempt = partial(despite_damage, self._execute)
         self._audit, self._is_public_status = audit, is_public_status
         self._current = namespaces.current
         self._namespaces = namespaces
@@ -189,7 +191,7 @@ class Pipeline:
         try:
             return await self._namespaces.select(request)
         except NotFound, Unavailable:
-            if self._current.quotas.limits_rates and _is_rate_limited(request):
+            if self._current.quotas.limits_rates and is_rate_limited(request):
                 root = self._namespaces.root
                 await self._enforce_rate_limit(root, *await resolve_request(root, request))
             raise
@@ -200,7 +202,7 @@ class Pipeline:
         """Find the request's mount and route, apply the rate limit quotas, and run the request."""
         request, resolved = await resolve_request(tenant, request)
         if self._current.quotas.limits_rates:
-            is_limited = _is_rate_limited(request)
+            is_limited = is_rate_limited(request)
             removes_access = resolved.route is not None and resolved.route.removes_access
             request.outcome.exempts_subrequests = removes_access or not is_limited
             if is_limited:
@@ -237,34 +239,28 @@ class Pipeline:
     async def _enforce_rate_limit(
         self, tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
     ) -> None:
-        owner = partial(_revocation_quota_owner, tenant, request, resolved)
+        owner = partial(quota_owner, tenant, request, resolved)
         await tenant.quota_enforcer.enforce_rate_limit(request, resolved, owner, has_body=has_body)
 
     # Steps 4 and 11: transaction and commit
 
-    async def _run(self, call: Call, damaged: DamagedEntry | None = None) -> Response | Restart:
+    async def _run(self, call: Call) -> Response | Restart:
         """Execute a request, in a transaction if it writes, or store it if a control group must approve it first.
 
         A request with effects outside the store is never interrupted, although its commit can be rejected.
-        ``damaged`` is set for the second attempt of a request that replaces a damaged entry.
         """
         parent = call.request.parent
         try:
             if parent is not None:  # a subrequest shares the view or transaction of its parent
                 if call.has_external_effects and parent.handler is None:
                     raise TypeError(f"a subrequest cannot be rolled back: {call.request.op} {call.request.path}")
-                if parent.after_commit is None and call.request.op in LISTINGS:
-                    return await skip_damaged(self._execute, root_view(parent), call)
-                return await self._execute(root_view(parent), call, parent.after_commit)
+                return await self._attempt(root_view(parent), call, parent.after_commit)
             if call.has_external_effects and call.mount.point == "sys/":  # other mounts wait for external systems
                 call.request.lift_time_limit()
             if call.route.writes or (call.request.wrap_ttl and self._namespaces.active):
-                execute = self._execute if damaged is None else partial(replace_damaged, self._execute, damaged)
-                execution = run_in_transaction(call, execute)
-            elif call.request.op in LISTINGS:
-                execution = skip_damaged(self._execute, call.tenant.store, call)
+                execution: Awaitable[Response | Restart] = run_in_transaction(call, self._attempt)
             else:
-                execution = self._execute(call.tenant.store, call)
+                execution = self._attempt(call.tenant.store, call, None)
             if self._namespaces.hooks.is_held():
                 execution = _execute_during_hold(call, execution)
             return await (run_to_completion(execution) if call.has_external_effects else execution)
@@ -272,10 +268,6 @@ class Pipeline:
             # Like PermissionDenied, this comes from the policy check or from inside a handler (see ``uses_sudo``), and
             # has rolled back the transaction. The pending request is stored in a new one.
             return await hold_for_approval(call, required_approval)
-        except DamagedEntry as error:
-            if damaged is not None or not may_replace(call, error):
-                raise
-            return await self._run(call, error)
 
     # Steps 5 to 10
 
@@ -292,7 +284,7 @@ class Pipeline:
         started_at = perf_counter()
 
         # 5. Token
-        if (restart := await _look_up_token(view, req, call)) is not None:
+        if (restart := await look_up_token(view, req, call)) is not None:
             return restart
 
         # 6. Policy
@@ -348,7 +340,7 @@ class Pipeline:
         authenticated_at = perf_counter()
         await load_policies(call.tenant, req)
         policies_loaded_at = perf_counter()
-        parsed = await _check_existence(req, call) if route.exists else None
+        parsed = await check_existence(req, call) if route.exists else None
         decision = authorize(req, route)
         call.request.outcome.authorized = True
         if self.clients.enabled:
@@ -415,7 +407,7 @@ class Pipeline:
             call.token = await self._token_uses.authenticate_and_count(call.tenant, call.request)
             if call.token is None:
                 raise invalid_token_error(call.request)
-            await _authorize_path(call)
+            await authorize_path(call)
         raise Unavailable(
             "the permissions or configuration for this request changed while it was being processed; try again"
         )
@@ -445,7 +437,7 @@ class Pipeline:
             raise invalid_token_error(request)
         if self._namespaces.active or not token.num_uses:  # a denial is a use, which only the active node can count
             call.token = token
-            await _authorize_path(call)
+            await authorize_path(call)
         if token.is_wrapping:
             return ""
         return token.entity_id or tenant.tokens.hash(request.token)
@@ -456,77 +448,6 @@ class Pipeline:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
                 tenant, request = await self._select_or_count(request)
                 await self._enforce_rate_limit(tenant, *await resolve_request(tenant, request))
-
-
-def _is_rate_limited(request: LogicalRequest) -> bool:
-    """Return whether a request counts against the rate limit quotas.
-
-    The subrequests of a read do not, because a search makes one for each result. Neither do those of a request that
-    removes access, which must not fail halfway because its target has used up a quota. Nor does a check of the gate,
-    unless it is being repeated for the audit log, which a denied user could otherwise fill.
-    """
-    if (parent := request.parent) is None:
-        return not request.is_gate_check or request.outcome.audit is not None
-    return parent.after_commit is not None and not parent.exempts_subrequests
-
-
-async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | None:
-    """Set the token of ``req``, if the client sent a valid one. Returns Restart if its use must be counted first."""
-    if call.token is not None:  # a use has been counted, but the token may have been revoked since
-        tokens = call.tenant.tokens
-        if await tokens.unless_revoked(view, await tokens.by_key(view, call.token.key)) is None:
-            raise PermissionDenied
-        req.client = req.token = call.token
-    elif call.request.token:
-        look_up = authenticate if call.needs_token else authenticate_if_intact
-        req.client = req.token = token = await look_up(call.tenant, view, call.request)
-        if token is not None and token.num_uses and call.needs_token:
-            if call.route.denies_limited_tokens:
-                raise PermissionDenied
-            return Restart.COUNT_TOKEN_USE
-    return None
-
-
-async def _authorize_path(call: Call) -> Decision:
-    """Raise PermissionDenied if the policies of ``call.token`` deny the request whatever its body contains."""
-    req = call.engine_request(call.tenant.store)
-    req.client = req.token = call.token
-    await load_policies(call.tenant, req)
-    return authorize_without_body(req, call.route)
-
-
-async def _revocation_quota_owner(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -> str:
-    """Return whose revocation quota a request may use if it is rate-limited, or "" if it removes nobody else's
-    access."""
-    if resolved.route is not None and resolved.route.removes_access:
-        call = new_call(tenant, request, resolved)
-        with contextlib.suppress(CaveauError):
-            call.token = await authenticate(tenant, tenant.store, request)
-            # A templated rule is for the caller's own entity, account or leases, and every user may have one.
-            if call.token is not None and not (await _authorize_path(call)).templated:
-                return revocation_quota_owner(call.token)
-    return ""
-
-
-async def _check_existence(req: CoreRequest, call: Call) -> tuple[Params, list[str]]:
-    """Run the route's existence check, and set ``req.op`` to ``create`` or ``update`` accordingly.
-
-    The check needs the parsed parameters, so this returns them with their warnings.
-    """
-    engine, route = call.mount.engine, call.route
-    try:
-        params, warnings = engine.load(route, call.captures, req.data)
-        req.existing = await route_method(engine, route, route.exists)(req, params)
-    except InvalidRequest, UnsupportedPath, StorageDamaged:
-        # The request has not been authorized yet, so only a caller who may create or update here sees this error.
-        decide = partial(req.permissions.decide, path=req.acl_path, route=route, names=call.names, data=req.data)
-        if not any(decide(op).allowed for op in ("create", "update")):
-            authorize(req, route)  # raises PermissionDenied
-        raise
-    req.op = "update" if req.existing else "create"
-    if not req.existing:
-        forbid_revocation_quota(call.request)
-    return params, warnings
 
 
 async def _execute_during_hold(call: Call, execution: Awaitable[Response | Restart]) -> Response | Restart:

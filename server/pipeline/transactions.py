@@ -16,11 +16,10 @@ from ..access.requests.request import AfterCommit
 from .authorization import DENIED
 from .call import Call, Restart
 
-type Execute = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response | Restart]]
-"""Executes a request in a transaction. The hooks that it adds to the list are called after the commit."""
+type Attempt = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response | Restart]]
 
 
-async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart:
+async def run_in_transaction(call: Call, execute: Attempt) -> Response | Restart:
     """Execute a request in a transaction, commit it, call its after-commit hooks, and try the settings it saved.
 
     After a conflict the request is executed again, unless its route has effects in an external system. Nothing is

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Mapping
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from ...storage.repair.exact_copy import is_intact
 from ..seal.unseal import SealCore
@@ -23,10 +23,17 @@ _MAX_ATTEMPTS, _WINDOW_SECONDS = 10, 86400.0
 """This bounds the writes to a disk that damages every new file, or to the SD card of a busy server."""
 
 
+class SelfHealing(Protocol):
+    obstacle: str
+
+    @property
+    def copy_defect(self) -> str: ...
+
+
 class RaftOwnSnapshot(OwnSnapshot):
-    def __init__(self, cluster: Cluster, seal: SealCore) -> None:
+    def __init__(self, cluster: Cluster, seal: SealCore, healer: SelfHealing) -> None:
         super().__init__(cluster.store.location, seal)
-        self._store, self._engine, self._healer = cluster.store, cluster.store.driver, cluster.healer.local
+        self._store, self._engine, self._healer = cluster.store, cluster.store.driver, healer
         self._attempts = deque([-inf], maxlen=_MAX_ATTEMPTS)
 
     @property

@@ -43,13 +43,19 @@ from ..snapshots.local_copies import LocalCopies
 from ..snapshots.schedule import Schedules
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+    from ...framework import Response
+    from ..access.requests.request import LogicalRequest
     from ..apply.status import WatchStatus
     from ..audit.client_counts.counter import ClientCounter
     from ..audit.record import Record
     from ..cluster.cluster import Cluster
+    from ..cluster.healing import Healer
     from ..cluster.node import ClusterNode
     from ..config import ServerConfig
     from ..events.webhooks.webhooks import Webhooks
+    from ..http.http_request import HttpRequest
     from ..http.listeners import Listener
     from ..namespaces.events import Events
     from ..namespaces.namespaces import Namespaces
@@ -81,6 +87,8 @@ class Components(LocalServer):
         self.seal = seal
         self.ha = ha
         self.raft = raft
+        self.healer: Healer | None = None  # with Raft
+        self.failover: Callable[[HttpRequest, LogicalRequest], Awaitable[Response]] | None = None  # likewise
         self.clock = self.seal.clock
         self.timekeeper = Timekeeper(self.clock)
         self.cors = Setting.of(Cors, CORS_KEY)

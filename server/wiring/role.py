@@ -25,6 +25,10 @@ def create_role(core: Components) -> Role:
         from ..cluster.leadership import Leadership
         from ..cluster.standby_reloader import StandbyReloader
 
+        if raft is not None:  # before the role subscribes, so that it sees the findings that a snapshot has cleared
+            from ..cluster.healing import Healer
+
+            core.healer = raft.healer = Healer(raft.store, core.seal)
         role = Leadership(
             core,
             engine,
@@ -36,13 +40,16 @@ def create_role(core: Components) -> Role:
         )
         if ha is not None:
             role.start_forwarding(ha)
-        if raft is not None:
+        if raft is not None and (healer := core.healer):
+            from ..repair.failover import handle_with_failover
             from ..snapshots.own_raft import RaftOwnSnapshot
 
-            core.schedules.writer.own = RaftOwnSnapshot(raft, core.seal)
-            role.healer, raft.healer.transfer_leadership = raft.healer, role.step_down
-            raft.healer.local.reload = role.reload
-            raft.healer.local.raise_alarm = lambda: core.lost_writes.raise_alarm(core.clock.time())
+            core.schedules.writer.own = RaftOwnSnapshot(raft, core.seal, healer.local)
+            core.failover = partial(handle_with_failover, healer, core, role)
+            role.has_unreliable_data = healer.has_unreliable_data
+            healer.transfer_leadership = partial(role.step_down, 0, healer.wait_for_commits)
+            healer.local.reload = role.reload
+            healer.local.raise_alarm = lambda: core.lost_writes.raise_alarm(core.clock.time())
         return role
     if isinstance(physical, ExclusiveStore) and physical.waits:
         return HaLock(core, physical, core.clock)

@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from ....common.errors import CaveauError, RequestTooLarge
 from ....common.host import memory
 from ....framework.concurrency.cooperative_yield import long_step
 from ...access.requests.request import LogicalRequest
-from ...cluster.role import Role
 from ...config import ListenerConfig
 from ...http.body_budget import BodyBudgets, anonymous_client_key
 from ...http.http_request import HttpRequest
-
-if TYPE_CHECKING:
-    from ...pipeline.pipeline import Pipeline
+from .backend import Pipeline, Role
 
 _FAST_PATH_BYTES = 16 << 10  # bytes
 _SMALL_BODY_BYTES = 64 << 10  # this much of a body is buffered before a handler reads it

@@ -9,16 +9,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ....common.errors import NotFound, PermissionDenied, UnsupportedOperation
-from ...core import Core
+from ....common.errors import PermissionDenied, UnsupportedOperation
 from ...http.cors import METHODS, Cors
 from ...http.http_request import HttpRequest
-from ...mounts.route_groups import own_storage, route_group
+from .backend import Backend
 from .parsing import OPERATIONS, parse_api_path
 
-_CLIENT_ENDPOINT: Final = re.compile(
-    r"identity/oidc/provider/(?P<provider>[^/]+)/(?:token|userinfo|\.well-known/(?:keys|openid-configuration))"
-)
 _FORM_TARGET: Final = re.compile(
     r"/v1/(?:[^/]+/)*identity/oidc/provider/[^/]+/logout|/ui/vault/(?:[^/]+/)*identity/oidc/provider/[^/]+/authorize"
 )
@@ -26,7 +22,7 @@ _FORM_TARGET: Final = re.compile(
 _CLIENT_HEADERS: Final = {"Access-Control-Expose-Headers": "WWW-Authenticate"}
 
 
-async def check_origin(core: Core, request: HttpRequest, origin: str) -> tuple[dict[str, str], bool]:
+async def check_origin(core: Backend, request: HttpRequest, origin: str) -> tuple[dict[str, str], bool]:
     """Return the CORS headers for a request, and whether it is a preflight request.
 
     Raises PermissionDenied if ``sys/config/cors`` is enabled and the origin is not allowed.
@@ -61,21 +57,6 @@ def _is_form_submission(request: HttpRequest, path: str) -> bool:
     return request.headers.get("Sec-Fetch-Mode", "navigate") == "navigate" and bool(_FORM_TARGET.fullmatch(path))
 
 
-async def _is_oidc_client(core: Core, raw_path: str, origin: str) -> bool:
-    """Return whether the path is an endpoint of an OIDC provider that has a client with this origin."""
-    namespaces = core.namespaces
-    if namespaces is None or not (raw_path.startswith("/v1/") and _CLIENT_ENDPOINT.search(raw_path)):
-        return False
-    try:
-        # The issuer URL names the namespace in its path, and a preflight request has no namespace header anyway.
-        namespace, path = namespaces.tree.of_request("", parse_api_path(raw_path) or "")
-        tenant = await namespaces.tenant(namespace)
-    except NotFound:
-        return False
-    endpoint, mount = _CLIENT_ENDPOINT.fullmatch(path), tenant.router.get("identity/")
-    if endpoint is None or mount is None:
-        return False
-    from ...identity.oidc.routes import OidcRoutes
-
-    storage = own_storage(mount, OidcRoutes.routes[0], tenant.store)
-    return await route_group(mount.engine, OidcRoutes).is_client_origin(storage, endpoint["provider"], origin)
+async def _is_oidc_client(core: Backend, raw_path: str, origin: str) -> bool:
+    is_provider = raw_path.startswith("/v1/") and "/identity/oidc/provider/" in raw_path
+    return is_provider and await core.is_oidc_client_origin(parse_api_path(raw_path) or "", origin)

@@ -34,13 +34,13 @@ from ....framework.vault_types import check_json
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...config import ListenerConfig
 from ...config.public_address import UI_PATH
-from ...core import Core
 from ...http import response_memory
 from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
 from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse, build_error_response, redact_fields, redact_json, redacted_fields
 from . import gate
+from .backend import Backend
 from .bodies import BodyReader, BodyRejected
 from .cross_origin import check_origin
 from .parsing import OPERATIONS, form_as_query, parse_api_path, parse_form, parse_query, pop_read_operation
@@ -61,7 +61,7 @@ _SNAPSHOT_PARAMS = ("read_snapshot_id", "recover_snapshot_id")
 class Edge:
     """Converts the HTTP requests of a listener to requests for the core, and responses to HTTP."""
 
-    def __init__(self, core: Core, listener: ListenerConfig, *, between_nodes: bool = False) -> None:
+    def __init__(self, core: Backend, listener: ListenerConfig, *, between_nodes: bool = False) -> None:
         """``between_nodes`` is true if requests come from another node of the cluster."""
         self._core = core
         self._between_nodes = between_nodes
@@ -163,7 +163,7 @@ class Edge:
             self._core.check_available(target.op, target.path)
             await self._bodies.discard(request)
             logical_request = self._build_request(request, target, options, request_id, NOTHING, path)
-            response = await self._core.role.handle(request, logical_request)
+            response = await self._core.dispatch(request, logical_request)
             gate.check_decision(response)
             http_response = render(response, request_id)
         except asyncio.CancelledError:
@@ -216,7 +216,7 @@ class Edge:
             return self._core.handle(logical_request)
         if self._unauthenticated_routes and self._allows_unauthenticated(logical_request.op, logical_request.path):
             return self._handle_unauthenticated(logical_request)
-        return self._core.role.handle(request, logical_request)
+        return self._core.dispatch(request, logical_request)
 
     async def _handle_unauthenticated(self, request: LogicalRequest) -> Response:
         """Handle a request for an endpoint that this listener exposes without authentication, subject to rate

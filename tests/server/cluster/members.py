@@ -15,6 +15,7 @@ from caveau.common.errors import CaveauError
 from caveau.framework.metrics import Metrics
 from caveau.server.cluster.admission import JoinRequest, create_join_token
 from caveau.server.cluster.cluster import Cluster
+from caveau.server.cluster.healing import Healer
 from caveau.server.cluster.settings import JoinTarget
 from caveau.server.cluster.store import ClusterStore
 from caveau.server.config import ListenerConfig, SealConfig, ServerConfig
@@ -58,6 +59,7 @@ class Member:
         )
         self.metrics = Metrics()
         self.cluster.attach(self.seal, self.metrics, self._record_peer_unseal)
+        self.cluster.healer = Healer(self.cluster.store, self.seal)
         self._runner: web.AppRunner | None = None
         self.api = ""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 
@@ -18,6 +19,7 @@ from caveau.common.errors import (
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.cluster.lock_holder import LockHolder
 from caveau.server.cluster.standby_routing import can_standby_handle
+from caveau.server.repair.failover import handle_with_failover
 from caveau.storage.barrier import KEYRING, Barrier, WrongRootKey
 from caveau.storage.raft.interface import Configuration
 from caveau.tests.server.cluster.fake import Engine, cluster
@@ -47,7 +49,7 @@ def fail(node):
 def lookup_self(node, op="read"):
     """Pass a request directly to the node's role."""
     request = LogicalRequest("id", op, "auth/token/lookup-self", token=node.root)
-    return node.core.role.handle(SimpleNamespace(term=None, protocol=SimpleNamespace(started_at=0.0)), request)
+    return node.core.dispatch(SimpleNamespace(term=None, protocol=SimpleNamespace(started_at=0.0)), request)
 
 
 @pytest.mark.parametrize(("size", "read_status"), [(1, 200), (2, 503)])
@@ -169,14 +171,16 @@ async def test_only_a_read_is_repeated_after_storage_damage(two, monkeypatch, op
     """``heals`` is the result of the node's attempt to heal itself, or None if it makes none."""
     node = two.nodes[0]
 
+    local = SimpleNamespace(attempt=None, heal=AsyncMock(return_value=heals))
+    healer = SimpleNamespace(local=local, step_down=AsyncMock(return_value=steps_down), is_damaged=False)
+
     async def find_damage():
-        local = SimpleNamespace(attempt=heals is not None, heal=AsyncMock(return_value=heals))
-        step_down = AsyncMock(return_value=steps_down)
-        node.core.role.healer = SimpleNamespace(local=local, step_down=step_down, must_step_down=False)
+        local.attempt = heals is not None
         raise CorruptEntry("key")
 
     run_after(monkeypatch, node.core, "handle", find_damage)
-    with patch.object(node.core.role, "healer", None), pytest.raises(error) if error else nullcontext():
+    monkeypatch.setattr(node.core, "failover", partial(handle_with_failover, healer, node.core, node.core.role))
+    with pytest.raises(error) if error else nullcontext():
         assert (await lookup_self(node, op)).data["id"] == node.root
 
 

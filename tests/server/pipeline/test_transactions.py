@@ -91,7 +91,7 @@ async def test_a_token_that_expires_before_the_second_attempt_replaces_no_damage
     await server.policy("all", allow("*"))
     token = await server.token(["all"], ttl=60)
     await damage(server, "/wifi")
-    monkeypatch.setattr("caveau.server.pipeline.pipeline.may_replace", expire_token)
+    monkeypatch.setattr("caveau.server.pipeline.damage.may_replace", expire_token)
     with pytest.raises(PermissionDenied):
         await server.call("update", "sys/policies/acl/wifi", {"policy": allow("*")}, token)
     with pytest.raises(DamagedEntry):
