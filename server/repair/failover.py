@@ -11,9 +11,9 @@ from ..cluster.standby_routing import READ_OPERATIONS
 if TYPE_CHECKING:
     from ...framework import Response
     from ..access.requests.request import LogicalRequest
-    from ..cluster.healing import Healer
     from ..cluster.role import LocalServer, Role
     from ..http.http_request import HttpRequest
+    from .healing import Healer
 
 _WAIT_TIMEOUT_SECONDS = 5.0
 _RETRY_SECONDS = 0.02

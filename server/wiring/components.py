@@ -51,7 +51,6 @@ if TYPE_CHECKING:
     from ..audit.client_counts.counter import ClientCounter
     from ..audit.record import Record
     from ..cluster.cluster import Cluster
-    from ..cluster.healing import Healer
     from ..cluster.node import ClusterNode
     from ..config import ServerConfig
     from ..events.webhooks.webhooks import Webhooks
@@ -61,6 +60,7 @@ if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
     from ..pipeline.pipeline import Pipeline
+    from ..repair.healing import Healer
     from ..snapshots.server_snapshots import ServerSnapshots
 
 AuditFactory = Callable[["ServerConfig", Clock, Metrics, Callable[["Record"], None] | None], Broker]

@@ -26,7 +26,7 @@ def create_role(core: Components) -> Role:
         from ..cluster.standby_reloader import StandbyReloader
 
         if raft is not None:  # before the role subscribes, so that it sees the findings that a snapshot has cleared
-            from ..cluster.healing import Healer
+            from ..repair.healing import Healer
 
             core.healer = raft.healer = Healer(raft.store, core.seal)
         role = Leadership(

@@ -15,10 +15,10 @@ from caveau.common.errors import CaveauError
 from caveau.framework.metrics import Metrics
 from caveau.server.cluster.admission import JoinRequest, create_join_token
 from caveau.server.cluster.cluster import Cluster
-from caveau.server.cluster.healing import Healer
 from caveau.server.cluster.settings import JoinTarget
 from caveau.server.cluster.store import ClusterStore
 from caveau.server.config import ListenerConfig, SealConfig, ServerConfig
+from caveau.server.repair.healing import Healer
 from caveau.server.seal.init import initialize
 from caveau.server.seal.unseal import Hooks, SealCore
 from caveau.storage.barrier import Barrier

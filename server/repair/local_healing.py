@@ -21,7 +21,7 @@ from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 from ...storage.repair import exact_copy, healing
 from ...storage.repair.exact_copy import NoExactCopy
 from ...storage.scrub import Scrub
-from .store import ClusterStore
+from ..cluster.store import ClusterStore
 
 _log = logging.getLogger(__name__)
 

@@ -10,8 +10,8 @@ from ...framework import Response, View
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.store import Transaction
 from ..access.requests.request import AfterCommit, CoreRequest
-from .authorization import authenticate, load_policies
-from .call import Call, Execute, Restart
+from ..pipeline.authorization import authenticate, load_policies
+from ..pipeline.call import Call, Execute, Restart
 
 _LISTINGS = frozenset({"list", "scan"})
 SKIPPED_WARNING = "Damaged storage entries were skipped, so this list may be incomplete. Run `caveau operator verify`."
