@@ -7,11 +7,7 @@ its login routes return ``Auth``.
 
 from __future__ import annotations
 
-import functools
 import inspect
-import re
-import sys
-import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
@@ -31,7 +27,15 @@ from .params import Params
 from .problems import Job, Problems
 from .recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from .repair import RepairRules
-from .routes import METHODS, Declaration, Route, captures
+from .routes import (
+    METHODS,
+    Declaration,
+    Route,
+    build_route,
+    first_literal_segment,
+    index_routes,
+    reject_duplicate_routes,
+)
 from .server_files import NO_FILES, ServerFiles
 from .storage import ReadView, View
 
@@ -377,7 +381,7 @@ class Engine:
         cls.lease_kinds = kinds(members, cls.__name__)
         cls.help = inspect.cleandoc(cls.__dict__.get("help") or cls.__doc__ or "")
         routes = [
-            _build_route(name, members[name], declaration)
+            build_route(name, members[name], declaration)
             for name in sorted(members)
             for declaration in getattr(members[name], "__dict__", {}).get("_routes", ())
             if cls.offers(declaration)
@@ -385,12 +389,12 @@ class Engine:
         for route in routes:
             if route.exists and not inspect.iscoroutinefunction(getattr(cls, route.exists, None)):
                 raise TypeError(f"{cls.__name__}.{route.handler}: {route.exists} is not a coroutine method")
-        _reject_duplicate_routes(cls, routes)
+        reject_duplicate_routes(cls, routes)
         routes.sort(key=lambda r: r.specificity)
         cls.routes = tuple(routes)
         cls.path_fields = frozenset(spec.key for route in routes if (spec := route.path_field))
         cls._matches = RecentCache(_MATCH_CACHE_SIZE, SHORT_IDLE_SECONDS)
-        cls._index = _index_routes(routes)
+        cls._index = index_routes(routes)
 
     @classmethod
     def offers(cls, declaration: Declaration) -> bool:
@@ -449,59 +453,9 @@ class Engine:
     @classmethod
     def first_segments(cls) -> frozenset[str]:
         """Return the first path segments of the visible routes. An empty string stands for any segment."""
-        return frozenset(_first_literal_segment(route.template) for route in cls.routes if not route.hidden)
+        return frozenset(first_literal_segment(route.template) for route in cls.routes if not route.hidden)
 
     @classmethod
     def templates(cls, keep: Callable[[Route], bool]) -> list[str]:
         """Return the distinct templates of the routes for which ``keep`` is true."""
         return sorted({r.template for r in cls.routes if keep(r)})
-
-
-def _index_routes(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
-    """Index routes by operation and first segment ("" for any other), preserving their order."""
-    index: dict[tuple[str, str], list[Route]] = {}
-    for route in routes:
-        anywhere = index.setdefault((route.op, ""), [])
-        if first := _first_literal_segment(route.template):
-            index.setdefault((route.op, first), [*anywhere]).append(route)
-        else:
-            for (op, _), candidates in index.items():
-                if op == route.op:
-                    candidates.append(route)
-    return index
-
-
-@functools.cache
-def _first_literal_segment(template: str) -> str:
-    """Return the template's first segment if it is a literal, or else an empty string."""
-    match = re.match(r"([^/\[{]*)(?=$|/|\[/)", template)
-    return match[1] if match else ""
-
-
-@functools.cache  # an engine made of several classes has the routes of each
-def _build_route(name: str, function: Callable[..., Any], declaration: Declaration) -> Route:
-    """Build the route for a declaration on the handler ``function``. Raises TypeError if the declaration is invalid."""
-    location = f"{function.__qualname__}: {declaration.op} {declaration.template!r}"
-    params = function.__annotations__.get("p")
-    if isinstance(params, str):  # usually a plain name; resolving the whole signature takes much longer
-        names = inspect.unwrap(function).__globals__
-        params = names.get(params) or typing.get_type_hints(function).get("p")
-    if not (isinstance(params, type) and issubclass(params, Params)):
-        raise TypeError(f"{location}: annotate the parameter p with a Params class")
-    if undeclared := sorted(set(captures(declaration.template)) - set(params.specs)):
-        raise TypeError(f"{location}: captures undeclared {undeclared}")
-    if declaration.login and declaration.login not in params.specs:
-        raise TypeError(f"{location}: the parameters have no {declaration.login}")
-    if not (function.__doc__ or "").strip() and sys.flags.optimize < 2:  # python -OO removes them all
-        raise TypeError(f"{location}: a route needs a docstring; it is the help text")
-    return Route.of(declaration, name, params, function.__doc__ or "")
-
-
-def _reject_duplicate_routes(cls: type, routes: list[Route]) -> None:
-    """Raise TypeError if two handlers serve the same operation and path."""
-    seen: dict[tuple[str, str], str] = {}
-    for route in routes:
-        for path in route.shapes():
-            other = seen.setdefault((route.op, path), route.handler)
-            if other != route.handler:
-                raise TypeError(f"{cls.__name__}: {route.handler} and {other} both handle {route.op} {path}")

@@ -20,7 +20,9 @@ from __future__ import annotations
 import functools
 import inspect
 import re
-from collections.abc import Awaitable, Callable, Sequence
+import sys
+import typing
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, Literal, TypeVar
 
 from ..common.records import record_class
@@ -234,3 +236,53 @@ scan = functools.partial(route, "scan", not_in_vault=True)  # SCAN, or GET with 
 update = functools.partial(route, "update")  # POST and PUT, both for creating and for updating
 patch = functools.partial(route, "patch")  # with an application/merge-patch+json body
 delete = functools.partial(route, "delete")
+
+
+def index_routes(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
+    """Index routes by operation and first segment ("" for any other), preserving their order."""
+    index: dict[tuple[str, str], list[Route]] = {}
+    for route in routes:
+        anywhere = index.setdefault((route.op, ""), [])
+        if first := first_literal_segment(route.template):
+            index.setdefault((route.op, first), [*anywhere]).append(route)
+        else:
+            for (op, _), candidates in index.items():
+                if op == route.op:
+                    candidates.append(route)
+    return index
+
+
+@functools.cache
+def first_literal_segment(template: str) -> str:
+    """Return the template's first segment if it is a literal, or else an empty string."""
+    match = re.match(r"([^/\[{]*)(?=$|/|\[/)", template)
+    return match[1] if match else ""
+
+
+@functools.cache  # an engine made of several classes has the routes of each
+def build_route(name: str, function: Callable[..., Any], declaration: Declaration) -> Route:
+    """Build the route for a declaration on the handler ``function``. Raises TypeError if the declaration is invalid."""
+    location = f"{function.__qualname__}: {declaration.op} {declaration.template!r}"
+    params = function.__annotations__.get("p")
+    if isinstance(params, str):  # usually a plain name; resolving the whole signature takes much longer
+        names = inspect.unwrap(function).__globals__
+        params = names.get(params) or typing.get_type_hints(function).get("p")
+    if not (isinstance(params, type) and issubclass(params, Params)):
+        raise TypeError(f"{location}: annotate the parameter p with a Params class")
+    if undeclared := sorted(set(captures(declaration.template)) - set(params.specs)):
+        raise TypeError(f"{location}: captures undeclared {undeclared}")
+    if declaration.login and declaration.login not in params.specs:
+        raise TypeError(f"{location}: the parameters have no {declaration.login}")
+    if not (function.__doc__ or "").strip() and sys.flags.optimize < 2:  # python -OO removes them all
+        raise TypeError(f"{location}: a route needs a docstring; it is the help text")
+    return Route.of(declaration, name, params, function.__doc__ or "")
+
+
+def reject_duplicate_routes(cls: type, routes: list[Route]) -> None:
+    """Raise TypeError if two handlers serve the same operation and path."""
+    seen: dict[tuple[str, str], str] = {}
+    for route in routes:
+        for path in route.shapes():
+            other = seen.setdefault((route.op, path), route.handler)
+            if other != route.handler:
+                raise TypeError(f"{cls.__name__}: {route.handler} and {other} both handle {route.op} {path}")

@@ -34,12 +34,13 @@ from .access.requests.request import LogicalRequest
 from .audit import Broker
 from .clock.server_clock import ServerClock
 from .cluster.role import Role
-from .installation import BUILD_DATE, read_cluster_id, upgrade_installation
+from .installation import read_cluster_id
 from .lockdown.lockdown import finish_lockdown
 from .mounts.layout import belongs_to_engine, restricts_access
 from .namespaces.server import IntentHolder
 from .seal.rotation import maintain_periodically
 from .seal.unseal import Hooks, SealCore
+from .version_history import BUILD_DATE
 from .wiring import gauges
 from .wiring.components import AuditFactory, Components
 from .wiring.engines import System, create_engine
@@ -306,7 +307,7 @@ class Core(Components):
                 await self.restore_hold.open(store)
             await namespaces.open()
             if active:
-                await upgrade_installation(namespaces, self.config.cluster_name, self.clock)
+                await unsealed.upgrade_installation(namespaces, self.config.cluster_name)
                 await self.lost_writes.revoke_tokens_if_requested(namespaces)
                 await finish_lockdown(namespaces)
             for setting in self.settings:

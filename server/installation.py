@@ -1,28 +1,17 @@
-"""The identity of an installation, and the upgrade of data that other versions have stored."""
+"""The identity of an installation: its cluster's name and ID."""
 
 from __future__ import annotations
 
-import contextlib
 import secrets
 import uuid
 from collections.abc import Mapping
-from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import orjson
 
-from ..common.clock import Clock, rfc3339
-from ..common.errors import DamagedEntry
+from ..framework.storage import ReadView, View
 from .mounts.layout import CLUSTER_KEY
-from .version_history import VERSIONS_KEY, previous_versions, record_version
 
-if TYPE_CHECKING:
-    from ..framework.storage import ReadView
-    from ..storage.store import Transaction
-    from .namespaces.namespaces import Namespaces
-
-BUILD_DATE = rfc3339(int(Path(__file__).stat().st_mtime))
-"""When this version was built or installed."""
 NO_CLUSTER: Final[Mapping[str, str]] = {"cluster_name": "", "cluster_id": ""}
 
 
@@ -40,30 +29,8 @@ async def read_cluster_id(view: ReadView) -> str:
     return (await load_cluster(view, NO_CLUSTER))["cluster_id"]
 
 
-async def upgrade_installation(namespaces: Namespaces, cluster_name: str, clock: Clock) -> None:
-    """Upgrade the stored data, store the cluster's name and ID if they are missing, and add this version to the version
-    history. Call this whenever the server becomes active. A name is generated if ``cluster_name`` is empty.
-    """
-
-    async def store_identity_and_version(txn: Transaction) -> None:
-        if not await txn.get(CLUSTER_KEY):
-            name = cluster_name or f"vault-cluster-{secrets.token_hex(4)}"
-            txn.put(CLUSTER_KEY, orjson.dumps({"cluster_name": name, "cluster_id": str(uuid.uuid4())}))
-        history = record_version(await txn.get(VERSIONS_KEY), BUILD_DATE, clock.time())
-        if history is not None:
-            txn.put(VERSIONS_KEY, history)
-
-    with contextlib.suppress(DamagedEntry):  # both steps are repeated after the repair
-        await _upgrade_data(namespaces)  # first, so that it runs again if it is interrupted
-        await namespaces.store.run(store_identity_and_version)
-
-
-async def _upgrade_data(namespaces: Namespaces) -> None:
-    """Upgrade data that other versions have written since this version was last active."""
-    from .access.policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
-
-    store = namespaces.store
-    all_namespaces = [namespaces.root.namespace, *namespaces.tree.children(namespaces.root.namespace, deep=True)]
-    if history := previous_versions(await store.get(VERSIONS_KEY)):
-        await upgrade_policies(store, all_namespaces, history)
-    await report_ambiguous_policies(store, all_namespaces)
+async def create_cluster_identity(view: View, name: str) -> None:
+    """Store the cluster's name and ID unless it has them. A name is generated if ``name`` is empty."""
+    if not await view.get(CLUSTER_KEY):
+        name = name or f"vault-cluster-{secrets.token_hex(4)}"
+        view.put(CLUSTER_KEY, orjson.dumps({"cluster_name": name, "cluster_id": str(uuid.uuid4())}))

@@ -8,6 +8,7 @@ from .audit.client_counts.counter import ClientCounter
 from .namespaces.namespaces import Namespaces
 from .pipeline.pipeline import Pipeline
 from .repair.requests import execute_despite_damage
+from .upgrade import upgrade_installation
 
 __all__ = [
     "ClientCounter",
@@ -15,4 +16,5 @@ __all__ = [
     "Pipeline",
     "execute_despite_damage",
     "store_abandoned",
+    "upgrade_installation",
 ]

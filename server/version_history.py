@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
 import orjson
 
 from .. import VAULT_VERSION, __version__
+from ..common.clock import rfc3339
 
+BUILD_DATE = rfc3339(int(Path(__file__).stat().st_mtime))
+"""When this version was built or installed."""
 VERSIONS_KEY = "core/versions"
 VERSION_SEPARATOR = "+caveau."
 _RUNNING_VERSION = f"{VAULT_VERSION}{VERSION_SEPARATOR}{__version__}"

@@ -3,31 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Annotated
 
 from ...common.errors import InvalidRequest, PermissionDenied
-from ...framework import Context, Field, Params, Request, Response, update
+from ...framework import Context, Request, Response, update
 from ...framework.storage import ReadView
-from ...framework.wire import LOWER_NAME
 from ..jwt.config import Config as Issuer
 from ..jwt.keysets import KeySet
 from .config import Config
 from .machines import is_any_allowed, verify_machine
+from .params import LoginParams
 from .resources import Resources
 from .roles import Role, Roles
 from .tokens import Identity, identify
-
-
-class LoginParams(Params):
-    role: Annotated[str, Field("Name of the role.", LOWER_NAME)] = ""
-    jwt: Annotated[str, Field("Access token of a managed identity or service principal.", sensitive=True)] = ""
-    subscription_id: Annotated[str, Field("Subscription of the machine.")] = ""
-    resource_group_name: Annotated[str, Field("Resource group of the machine.")] = ""
-    vm_name: Annotated[str, Field("Name of the virtual machine.")] = ""
-    vmss_name: Annotated[str, Field("Name of the virtual machine scale set. Use it instead of vm_name.")] = ""
-    resource_id: Annotated[
-        str, Field("ID of another resource, such as a function. Use it instead of vm_name and vmss_name.")
-    ] = ""
 
 
 class AzureLogins(Roles):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any
 
 from ...common.errors import InvalidRequest
+from .params import LoginParams
 from .resources import Resources
 from .roles import Role
 from .tokens import Identity
 
 
-async def verify_machine(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
+async def verify_machine(resources: Resources, role: Role, p: LoginParams, identity: Identity) -> Mapping[str, str]:
     """Verify with Azure the machine named in the login parameters ``p``, and return the login metadata.
 
     Pods in AKS have their own identities, not that of their machine. Such an identity is accepted if it belongs to an
@@ -33,7 +33,7 @@ async def verify_machine(resources: Resources, role: Role, p: Any, identity: Ide
         raise
 
 
-async def _verify_resource(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
+async def _verify_resource(resources: Resources, role: Role, p: LoginParams, identity: Identity) -> Mapping[str, str]:
     """Check that the named VM, scale set or resource has the identity and is allowed by the role. Return its
     metadata.
     """

@@ -9,7 +9,8 @@ from cryptography import x509
 
 from ...common.errors import InvalidRequest, NotFound
 from ...common.records import record_class
-from ...framework import Engine, Field, NoParams, Params, Request, delete, list_, read, update
+from ...framework import Context, Engine, Field, NoParams, Params, Request, delete, list_, read, update
+from ...framework.clients.http_client import HttpClient
 from ...framework.formats.base64text import decode, decode_text
 from ...framework.listing import list_response
 from ...framework.memo import Memo
@@ -22,6 +23,7 @@ from ...framework.vault_types import integer_problem
 from ...framework.wire import INT, LIMITS, LOWER_NAME, SECONDS
 from ..roles import StoredRole
 from .chains import is_ca_certificate
+from .crls import Crls
 
 _MAX_OCSP_RETRIES = 100
 
@@ -157,10 +159,28 @@ class ConfigParams(Params, fields_of=Config):
     pass
 
 
+class CrlName(Params):
+    name: Annotated[str, Field("Name of the revocation list; not case-sensitive.", LOWER_NAME)]
+
+
+class CrlParams(CrlName):
+    crl: Annotated[str, Field("The CRL, in PEM or DER format. PEM data can contain several CRLs.")] = ""
+    url: Annotated[str, Field("URL from which to fetch the CRL.")] = ""
+
+
 class Entries(Engine):
-    """Endpoints for certificate roles and the configuration."""
+    """Endpoints for certificate roles, CRLs and the configuration."""
 
     _entry_cache = Memo(lambda key, raw: Entry.load(raw), 1000)
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.client = HttpClient()
+        self.crls = Crls(context, self.client)
+
+    async def cleanup(self) -> None:
+        await self.crls.close()
+        await self.client.close()
 
     async def get_entry(self, storage: ReadView, name: str) -> Entry | None:
         """Return the certificate role ``name``, or None if it does not exist."""
@@ -205,3 +225,27 @@ class Entries(Engine):
     async def delete_entry(self, req: Request, p: EntryName) -> None:
         """Delete a certificate role. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"cert/{p.name}")
+
+    @list_("crls")
+    async def list_crls(self, req: Request, p: PageParams) -> dict[str, Any]:
+        """List the CRLs."""
+        return await list_response(req, "crl/", p)
+
+    @read("crls/{name}")
+    async def read_crl(self, req: Request, p: CrlName) -> dict[str, Any]:
+        """Read the serial numbers that a CRL revokes."""
+        crl = await self.crls.require(req.storage, p.name)
+        data: dict[str, Any] = {"serials": {serial: {} for serial in sorted(crl.serials)}}
+        return data | {"cdp": {"url": crl.url}} if crl.url else data
+
+    @update("crls/{name}", external=True)
+    async def write_crl(self, req: Request, p: CrlParams) -> None:
+        """Create or replace a CRL. If both ``crl`` and ``url`` are set, updates are fetched from the URL."""
+        if not (p.crl or p.url):
+            raise InvalidRequest("one of 'crl' or 'url' must be provided")
+        await self.crls.write(req.storage, p.name, p.crl, p.url)
+
+    @delete("crls/{name}", loses="details")
+    async def delete_crl(self, req: Request, p: CrlName) -> None:
+        """Delete a CRL. The certificates on it can log in again."""
+        await self.crls.delete(req.storage, p.name)

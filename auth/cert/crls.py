@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Annotated, Any
 
 import orjson
 from cryptography import x509
@@ -13,30 +12,17 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
-from ...framework import Context, Field, Params, Request, View, delete, list_, read, update
+from ...framework import Context, View
 from ...framework.clients.http_client import HttpClient, TransportError
-from ...framework.listing import list_response
 from ...framework.memo import Memo
-from ...framework.params import PageParams
 from ...framework.problems import Job
 from ...framework.storage import ReadView
-from ...framework.wire import LOWER_NAME
 from ..refresher import Refresher
-from .certs import Entries
 
 _PEM_HEADER = b"-----BEGIN X509 CRL-----"
 _MAX_CRL_BYTES = 10 << 20
 _REFETCH_INTERVAL_SECONDS = 60.0  # Minimum time between attempts to fetch a CRL.
 _REFRESH_WAIT_SECONDS = 5.0  # How long a login waits for an outdated CRL to be refreshed.
-
-
-class CrlName(Params):
-    name: Annotated[str, Field("Name of the revocation list; not case-sensitive.", LOWER_NAME)]
-
-
-class CrlParams(CrlName):
-    crl: Annotated[str, Field("The CRL, in PEM or DER format. PEM data can contain several CRLs.")] = ""
-    url: Annotated[str, Field("URL from which to fetch the CRL.")] = ""
 
 
 @record_class(frozen=True, slots=True)
@@ -57,37 +43,36 @@ def _decode(key: str, raw: bytes) -> Crl:
     return Crl(frozenset(stored["serials"]), stored["url"], stored["ends"])
 
 
-class Crls(Entries):
-    """CRL endpoints and revocation checks."""
+class Crls:
+    """The CRLs of one mount, and the revocation check."""
 
     _crl_cache = Memo(_decode, 100)
 
-    def __init__(self, context: Context) -> None:
-        super().__init__(context)
-        self.client = HttpClient()
+    def __init__(self, context: Context, client: HttpClient) -> None:
+        self._context, self._client = context, client
         self._refreshers: dict[tuple[str, str], Refresher] = {}  # By name and URL.
         self._fetched_crls: dict[tuple[str, str], Crl] = {}  # Fetched CRLs that supersede the stored ones.
 
-    async def cleanup(self) -> None:
-        """Stop refreshing CRLs and close the HTTP client."""
+    async def close(self) -> None:
         for refresher in self._refreshers.values():
             await refresher.close()
-        await self.client.close()
 
-    async def get_crl(self, storage: ReadView, name: str) -> Crl | None:
+    async def _get(self, storage: ReadView, name: str) -> Crl | None:
         """Return the stored CRL ``name``, or None if it does not exist."""
         raw = await storage.get(f"crl/{name}")
-        return None if raw is None else self._crl_cache(f"{self.context.uuid}/{name}", raw)
+        return None if raw is None else self._crl_cache(f"{self._context.uuid}/{name}", raw)
 
-    async def is_revoked(self, req: Request, path: Sequence[x509.Certificate]) -> bool:
+    async def is_revoked(self, storage: ReadView, path: Sequence[x509.Certificate]) -> bool:
         """Return whether a PKI mount of the namespace, or any CRL, revokes a certificate in the chain. Outdated CRLs
         are first refreshed from their URL.
         """
-        if await self.system.is_chain_revoked([certificate.public_bytes(Encoding.DER) for certificate in path]):
+        system = self._context.system
+        assert system is not None
+        if await system.is_chain_revoked([certificate.public_bytes(Encoding.DER) for certificate in path]):
             return True
-        serials, now = {str(certificate.serial_number) for certificate in path}, self.clock.time()
-        for name in await req.storage.list("crl/"):
-            crl = await self.get_crl(req.storage, name)
+        serials, now = {str(certificate.serial_number) for certificate in path}, self._context.clock.time()
+        for name in await storage.list("crl/"):
+            crl = await self._get(storage, name)
             if crl is None:
                 continue
             if crl.url and crl.ends <= now:
@@ -103,58 +88,41 @@ class Crls(Entries):
         key = name, old.url
         if key not in self._refreshers:
             self._refreshers[key] = Refresher(
-                self.clock, _REFETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS, self._job(name)
+                self._context.clock, _REFETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS, self._job(name)
             )
         await self._refreshers[key].refresh(partial(self._fetch_and_store, *key), usable=True)
         return self._fetched_crls.get(key, old)
 
     def _job(self, name: str) -> Job:
-        return self.context.job(f"crls/{name}", "login_data")
+        return self._context.job(f"crls/{name}", "login_data")
 
     async def _fetch_and_store(self, name: str, url: str) -> None:
         """Fetch an outdated CRL and store it in a separate transaction, since a failed login commits nothing."""
         crl = self._fetched_crls[name, url] = await self._fetch(url)
 
         async def store(storage: View) -> None:
-            old = await self.get_crl(storage, name)
+            old = await self._get(storage, name)
             if old is not None and old.url == url and old != crl:
-                self._store_crl(storage, name, crl)
+                storage.put(f"crl/{name}", crl.dump())
 
-        assert self.context.system is not None
-        await self.context.system.transact(store)
+        assert self._context.system is not None
+        await self._context.system.transact(store)
 
-    @list_("crls")
-    async def list_crls(self, req: Request, p: PageParams) -> dict[str, Any]:
-        """List the CRLs."""
-        return await list_response(req, "crl/", p)
+    async def write(self, storage: View, name: str, text: str, url: str) -> None:
+        """Store the CRL in ``text``, or else the one at ``url``. Raises InvalidRequest."""
+        raw = text.encode("latin-1", "replace")
+        crl = await (asyncio.to_thread(_parse_crl, raw, url) if text else self._fetch(url))
+        self._job(name).clear()
+        storage.put(f"crl/{name}", crl.dump())
 
-    @read("crls/{name}")
-    async def read_crl(self, req: Request, p: CrlName) -> dict[str, Any]:
-        """Read the serial numbers that a CRL revokes."""
-        crl = await self._require_crl(req, p.name)
-        data: dict[str, Any] = {"serials": {serial: {} for serial in sorted(crl.serials)}}
-        return data | {"cdp": {"url": crl.url}} if crl.url else data
+    async def delete(self, storage: View, name: str) -> None:
+        await self.require(storage, name)
+        self._job(name).clear()
+        storage.delete(f"crl/{name}")
 
-    @update("crls/{name}", external=True)
-    async def write_crl(self, req: Request, p: CrlParams) -> None:
-        """Create or replace a CRL. If both ``crl`` and ``url`` are set, updates are fetched from the URL."""
-        if not (p.crl or p.url):
-            raise InvalidRequest("one of 'crl' or 'url' must be provided")
-        raw = p.crl.encode("latin-1", "replace")
-        crl = await (asyncio.to_thread(_parse_crl, raw, p.url) if p.crl else self._fetch(p.url))
-        self._job(p.name).clear()
-        self._store_crl(req.storage, p.name, crl)
-
-    @delete("crls/{name}", loses="details")
-    async def delete_crl(self, req: Request, p: CrlName) -> None:
-        """Delete a CRL. The certificates on it can log in again."""
-        await self._require_crl(req, p.name)
-        self._job(p.name).clear()
-        req.storage.delete(f"crl/{p.name}")
-
-    async def _require_crl(self, req: Request, name: str) -> Crl:
+    async def require(self, storage: ReadView, name: str) -> Crl:
         """Return a CRL. Raises InvalidRequest rather than NotFound if it does not exist, as Vault clients expect."""
-        crl = await self.get_crl(req.storage, name)
+        crl = await self._get(storage, name)
         if crl is None:
             raise InvalidRequest(f"no such CRL {name}")
         return crl
@@ -162,15 +130,12 @@ class Crls(Entries):
     async def _fetch(self, url: str) -> Crl:
         """Download and parse a CRL. Raises InvalidRequest on failure."""
         try:
-            response = await self.client.request("GET", url, max_body_bytes=_MAX_CRL_BYTES)
+            response = await self._client.request("GET", url, max_body_bytes=_MAX_CRL_BYTES)
         except TransportError as error:
             raise InvalidRequest(f"the CRL cannot be fetched: {error}") from None
         if response.status != 200:
             raise InvalidRequest(f"the CRL cannot be fetched: status {response.status}")
         return await asyncio.to_thread(_parse_crl, response.body, url)  # Parsing a large CRL can take over a second.
-
-    def _store_crl(self, storage: View, name: str, crl: Crl) -> None:
-        storage.put(f"crl/{name}", crl.dump())
 
 
 def _parse_crl(raw: bytes, url: str) -> Crl:

@@ -16,9 +16,8 @@ from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
-from .certs import Entry, parse_certificates, trust_anchors
+from .certs import Entries, Entry, parse_certificates, trust_anchors
 from .chains import build_chain
-from .crls import Crls
 from .matching import certificate_metadata, matches_constraints
 from .ocsp import OcspChecker
 
@@ -32,7 +31,7 @@ class LoginParams(Params):
     ] = ""
 
 
-class CertLogins(Crls):
+class CertLogins(Entries):
     """Log in with a TLS client certificate."""
 
     client_certificates = True
@@ -123,7 +122,7 @@ class CertLogins(Crls):
         certificate, is_trusted = certificates[0], False
         async for name, entry, path in self._iter_trusting_entries(req, certificates, role_name):
             is_trusted = True
-            if not matches_constraints(certificate, entry) or await self.is_revoked(req, path):
+            if not matches_constraints(certificate, entry) or await self.crls.is_revoked(req.storage, path):
                 continue
             if entry.ocsp_enabled and (issuer := _ocsp_issuer(path, entry)) is not None:
                 cache_size = (await self.get_config(req.storage)).ocsp_cache_size

@@ -6,7 +6,7 @@ import orjson
 
 from ...common.errors import CaveauError
 from ...framework.adoption import NewMount, OldMount, seconds, skip_on_error
-from ...framework.toolkit.cel import CEL_ROLES, CelEngine
+from ...framework.toolkit.cel.roles import CEL_ROLES, CelEngine
 from ..adoption import adopt_entry
 from .cel import CelRole
 from .config import Config

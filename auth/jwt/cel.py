@@ -19,7 +19,8 @@ from ...framework import Auth, Field, Params, Request, Response, delete, list_, 
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import ReadView
-from ...framework.toolkit.cel import CEL_ROLES, CelEngine, Message, ProgramParams, Schema
+from ...framework.toolkit.cel.evaluator import Message, Schema
+from ...framework.toolkit.cel.roles import CEL_ROLES, CelEngine, ProgramParams
 from ...framework.wire import LIMITS, LOWER_NAME, SIGNED_SECONDS
 from . import claims
 from .oidc import OidcLogins

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from ...server.apply.api import ApiError
-from ...server.apply.objects import as_written, request_for
+from ...server.apply.special_fields import as_written, request_for
 from .authorities import (
     check_ssh_ca,
     copy_pki_default_issuer,

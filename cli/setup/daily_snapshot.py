@@ -5,45 +5,20 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..client import Client, ClientError
 from .site import Site
 
 if TYPE_CHECKING:
-    from ...framework.storage import ReadView
     from .first_login import AdminClient
     from .service import Service
 
-_NAME = "daily"  # in caveau.hcl
+NAME = "daily"  # in caveau.hcl
 _SCHEDULES = "sys/storage/raft/snapshot-auto"
-_PATH = f"{_SCHEDULES}/config/{_NAME}"
+_PATH = f"{_SCHEDULES}/config/{NAME}"
 _TIMEOUT_SECONDS = 120.0
 _POLL_SECONDS = 0.1
-
-
-async def adapt_schedules(site: Site, view: ReadView) -> tuple[dict[str, bytes | None], bool]:
-    """Return the changes that fit a snapshot's schedules to this machine, and whether one then uses its directory.
-
-    All schedules lose their status, which describes the old machine, and are therefore due. The daily one follows the
-    setup's directory, which depends on the user, unless the owner has chosen another.
-    """
-    from ...server.snapshots.ledger import FileLedger
-    from ...server.snapshots.records import CONFIG_PREFIX, Schedule, ledger_key, void_ledgers
-
-    changes = await void_ledgers(view)
-    if not (raw := await view.get(CONFIG_PREFIX + _NAME)):
-        return changes, False
-    schedule = Schedule.load(raw)
-    options = schedule.options
-    if options["storage_type"] != "local" or Path(options["path_prefix"]).parts[-2:] != site.snapshots.parts[-2:]:
-        return changes, False
-    changes[CONFIG_PREFIX + _NAME] = replace(schedule, options={**options, "path_prefix": str(site.snapshots)}).dump()
-    if raw := await view.get(ledger_key(_NAME)):
-        changes[ledger_key(_NAME)] = replace(FileLedger.load(raw), mount_point="").dump()
-    return changes, True
 
 
 def wait(site: Site, runner: Service, since: float, is_held: Callable[[], bool]) -> bool:

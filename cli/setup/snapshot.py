@@ -271,7 +271,8 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
     from ...server.process.parts import make_store
     from ...server.snapshots.local_directories import accept_snapshots
     from ...server.snapshots.reader import SnapshotReader
-    from ...server.snapshots.server_snapshots import NOT_RESTORED
+    from ...server.snapshots.restore import NOT_RESTORED
+    from ...server.snapshots.schedule import adapt_schedules
     from ...storage.snapshots import State
     from ...storage.snapshots.verification import verify_snapshot
     from ...storage.store import Store
@@ -281,7 +282,7 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
     try:
         await reader.unseal(seal, ())
         view = IntactView(Store(reader.state, reader.barrier))
-        changes, is_scheduled = await daily_snapshot.adapt_schedules(site, view)
+        changes, is_scheduled = await adapt_schedules(view, daily_snapshot.NAME, site.snapshots)
         changes |= NOT_RESTORED
         encrypted = {key: value and reader.barrier.encrypt(key, value) for key, value in changes.items()}
     finally:

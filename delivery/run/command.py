@@ -16,9 +16,9 @@ from ...common.durations import SECOND
 from ..offline_copies import OfflineCopies
 from ..session import MachineSession, Session
 from .files import EnvFile, secret_files
-from .options import LOG_LEVEL, NO_OFFLINE_COPY, SELECTION_FLAGS, program_words, reject_connection_flags, start_logging
+from .options import LOG_LEVEL, NO_OFFLINE_COPY, program_words, reject_connection_flags, start_logging
 from .runner import Program, Runner
-from .selection import Selection
+from .selection import SELECTION_FLAGS, Selection
 from .signals import die_from
 from .watcher import Watcher
 

@@ -21,9 +21,10 @@ from ...cli.machines.credentials import default_machine, joined_machines
 from ...common.durations import SECOND
 from ..offline_copies import OfflineCopies
 from ..session import MACHINE_TIMEOUT_SECONDS, MachineSession, Session
-from .options import LOG_LEVEL, NO_OFFLINE_COPY, SELECTION_FLAGS, program_words, reject_connection_flags, start_logging
-from .selection import Selection
+from .options import LOG_LEVEL, NO_OFFLINE_COPY, program_words, reject_connection_flags, start_logging
+from .selection import SELECTION_FLAGS, Selection
 from .startup import Events, Startup
+from .variables import VariableBuilder
 from .watcher import Watcher
 
 _EXAMPLE = "caveau exec -secret=secret/nas/restic -- restic backup /data"
@@ -56,8 +57,9 @@ def exec_program(run: Invocation) -> NoReturn:
         raise
     if isinstance(secrets, int):
         raise CommandError("", secrets)  # The error has been logged.
-    variables = selection.apply(secrets).variables
-    selection.check_skipped()
+    builder = VariableBuilder(selection)
+    variables = builder.build(secrets).variables
+    builder.check_skipped()
     _replace_process(words, variables)
 
 

@@ -7,11 +7,6 @@ from ...cli.flags import Flag, Flags
 from ...cli.global_flags import HTTP
 from ...common.logs import log_levels, logs
 
-SELECTION_FLAGS = (
-    Flag("secret", "strings", "Path of a secret whose fields become environment variables. May be repeated."),
-    Flag("env", "key=value", "A variable and its source, as NAME=PATH#FIELD. May be repeated."),
-    Flag("allow", "strings", "Names of fields to set although they would be skipped, separated by commas."),
-)
 NO_OFFLINE_COPY = Flag(
     "no-offline-copy", "bool", "As a machine, neither keep nor use an encrypted copy of the KV secrets."
 )

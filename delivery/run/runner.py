@@ -14,9 +14,10 @@ from ...cli.errors import CommandError
 from ...common.host.systemd import notify_systemd
 from ..offline_copies import OfflineCopies
 from .files import EnvFile
-from .selection import Delivery, Selection
+from .selection import Selection
 from .signals import block_signals, next_signal
 from .startup import Events, Startup, one_line
+from .variables import Delivery, VariableBuilder
 from .watcher import Failure, Secrets, Watcher
 
 _log = logging.getLogger("caveau.agent.run")
@@ -55,6 +56,7 @@ class Runner:
         to_environment: Callable[[dict[str, str]], dict[str, str]],
     ) -> None:
         self._program, self._selection, self._copies = program, selection, copies
+        self._builder = VariableBuilder(selection)
         self._env_files, self._to_environment = env_files, to_environment
         self._events = Events()
         self._supervisor = Supervisor(program, self._on_exit, program.change_signal, reruns=program.watches)
@@ -86,8 +88,8 @@ class Runner:
         if isinstance(secrets, int):
             return secrets
         self._secrets, self._outage = secrets, startup.outage
-        delivery = self._selection.apply(secrets)
-        self._selection.check_skipped()
+        delivery = self._builder.build(secrets)
+        self._builder.check_skipped()
         notify_systemd("READY=1")
         if self._program.is_machine:  # Container runtimes would pass the socket on, and wait for a notification.
             os.environ.pop("NOTIFY_SOCKET", None)
@@ -125,7 +127,7 @@ class Runner:
             self._outage = ""
             self._secrets |= event
             try:
-                self._deliver(self._selection.apply(self._secrets))
+                self._deliver(self._builder.build(self._secrets))
             except CommandError as error:
                 _log.error("%s. The command keeps its previous values.", error)
 

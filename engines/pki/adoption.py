@@ -20,7 +20,7 @@ from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, s
 from ...framework.formats.base64text import decode
 from ...framework.storage import View
 from ...framework.stored_record import to_stored
-from ...framework.toolkit.cel import CEL_ROLES, stored_program
+from ...framework.toolkit.cel.roles import CEL_ROLES, stored_program
 from ...framework.wire import SECONDS
 from . import pem
 from .acme.adoption import adopt_acme

@@ -27,18 +27,14 @@ class ApiError(Exception):
 
 
 class Api:
-    """A client for a server's API. Methods may be called concurrently, and raise ApiError if the server returns an
-    error.
-
-    This base class behaves like an empty server, which is used to test files without a server.
-    """
+    """A client for a server's API. Methods may be called concurrently, and raise ApiError for an error response."""
 
     async def read(self, path: str) -> Data | None:
-        return None
+        raise NotImplementedError
 
     async def list(self, path: str) -> Mapping[str, Any]:
         """Return the keys of a folder with their key info, or an empty mapping if it has none."""
-        return {}
+        raise NotImplementedError
 
     async def write(self, path: str, data: Mapping[str, Any]) -> Data:
         raise NotImplementedError
@@ -48,4 +44,4 @@ class Api:
 
     async def openapi(self) -> Mapping[str, Any]:
         """Return the server's OpenAPI 3 document."""
-        return {}
+        raise NotImplementedError

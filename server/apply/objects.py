@@ -5,9 +5,8 @@ Most objects can be written in the form in which they are read (``Resource``). T
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, ClassVar, Final
 
 from ...framework.routes import Loss
@@ -17,6 +16,7 @@ from .compare import has_other_settings, is_equivalent
 from .entry import Data
 from .paths import ExactPath
 from .references import map_strings
+from .special_fields import as_written, password_account_field, preserved_fields, request_for
 
 _NOT_FOUND_STATUSES: Final = (400, 404)
 """The status codes with which servers report that an object does not exist."""
@@ -83,35 +83,8 @@ class Resource:
 
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Create the object, or update it if ``actual``, its current data, is not None."""
-        await self.api.write(
-            self.api_path, request_for(self._generic_path, {**self._preserved_fields(fields, actual), **fields})
-        )
-
-    def _preserved_fields(self, fields: Mapping[str, Any], actual: Data | None) -> Data:
-        """Return the current values that must be sent with ``fields`` because a write replaces the whole object.
-
-        Raises ApiError if the write would remove a secret that the server does not return and no file declares.
-        """
-        read_only = _lookup_path(_REPLACED_ON_WRITE, self._generic_path)
-        if actual is None or read_only is None:
-            return {}
-        for name in read_only:
-            secret_field = name.removesuffix("_set")  # the server returns only whether the secret is set
-            if secret_field != name and actual.get(name) and secret_field not in fields:
-                raise ApiError(
-                    f"this write would remove the object's {secret_field}, which is not declared: add it to "
-                    "the configuration files",
-                    400,
-                )
-        invalidated = {
-            other for name, others in _DEPENDENT_FIELDS.items() for other in others
-            if fields.get(name) and not is_equivalent(fields[name], actual.get(name))
-        }  # fmt: skip
-        return {
-            name: value
-            for name, value in actual.items()
-            if value is not None and name not in {*read_only, *invalidated}
-        }
+        preserved = preserved_fields(self._generic_path, fields, actual)
+        await self.api.write(self.api_path, request_for(self._generic_path, {**preserved, **fields}))
 
     def passwords_to_skip(self, unchanged: Iterable[str], fields: Mapping[str, Any], actual: Data) -> frozenset[str]:
         """Return the password fields that must not be rewritten, because they may have been changed or rotated since.
@@ -119,7 +92,7 @@ class Resource:
         ``unchanged`` are the fields whose value in the files is the same as at the last write. The result is empty if
         the account that the password belongs to has changed.
         """
-        account = _lookup_path(_PASSWORD_ACCOUNT_FIELDS, self._generic_path)
+        account = password_account_field(self._generic_path)
         if account is None or (account in fields and not is_equivalent(fields[account], actual.get(account))):
             return frozenset()
         return frozenset(name for name in unchanged if name not in actual)
@@ -356,9 +329,8 @@ class GeneratedIdResource(Resource):
 
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Update the object if its ID is known. Otherwise, create it and record the ID that the server generates."""
-        response = await self.api.write(
-            self.api_path if self._id else self.path, {**self._preserved_fields(fields, actual), **fields}
-        )
+        preserved = preserved_fields(self._generic_path, fields, actual)
+        response = await self.api.write(self.api_path if self._id else self.path, {**preserved, **fields})
         self._id = self._id or str(response.get("id") or response.get("method_id") or "")
 
 
@@ -398,105 +370,3 @@ def _field_matches(name: str, desired: Any, actual: Any) -> bool:
         return True
     # servers lowercase them
     return name.endswith("policies") and is_equivalent(map_strings(desired, str.lower), actual)
-
-
-Fields = Mapping[str, Any]
-
-
-def request_for(generic_path: str, fields: Fields) -> Data:
-    """Return the request body that writes ``fields``.
-
-    ``generic_path`` is the object's path with the mount's type as the mount point, such as ``rabbitmq/roles/shop`` or
-    ``auth/radius/config``.
-    """
-    return (_lookup_path(_REQUEST_CONVERTERS, generic_path) or dict)(fields)
-
-
-def as_written(generic_path: str, actual: Data) -> Data:
-    """Convert a read response to the field names and units of a write. See ``request_for`` for ``generic_path``."""
-    return (_lookup_path(_RESPONSE_CONVERTERS, generic_path) or dict)(actual)
-
-
-def _lookup_path[T](table: Mapping[str, T], generic_path: str) -> T | None:
-    """Return the table's value for ``generic_path``, whose last segment may be an object name, or None."""
-    return table.get(generic_path, table.get(f"{generic_path.rpartition('/')[0]}/{{}}"))
-
-
-def _drop_if_empty(*names: str) -> Callable[[Fields], Data]:
-    return lambda fields: {name: value for name, value in fields.items() if value or name not in names}
-
-
-def _convert_fields(convert: Callable[[Any], Any], *names: str) -> Callable[[Fields], Data]:
-    return lambda fields: {name: convert(value) if name in names else value for name, value in fields.items()}
-
-
-def _format_labels(value: Any) -> Any:
-    """Convert a mapping of labels to a list of ``name:value`` strings."""
-    return [f"{name}:{label}" for name, label in value.items()] if isinstance(value, Mapping) else value
-
-
-def _join_with_commas(value: Any) -> Any:
-    return value if isinstance(value, str) else ",".join(value or ())
-
-
-def _alias_rotation_statements(actual: Fields) -> Data:
-    """Add a database's root rotation statements under the name with which they are written."""
-    return {**actual, "root_rotation_statements": actual.get("root_credentials_rotate_statements")}
-
-
-def _to_json_string(value: Any) -> Any:
-    """Encode a value as JSON unless it is already a string. An empty value becomes an empty string."""
-    return value if isinstance(value, str) else json.dumps(value) if value else ""
-
-
-_REQUEST_CONVERTERS: Final[dict[str, Callable[[Fields], Data]]] = {
-    "azure/config": _drop_if_empty("environment"),
-    "pki/config/cluster": _drop_if_empty("aia_path", "path"),
-    "rabbitmq/roles/{}": _convert_fields(_to_json_string, "vhosts", "vhost_topics"),
-    "auth/gcp/role/{}": _convert_fields(_format_labels, "bound_labels"),
-    "auth/radius/config": _convert_fields(_join_with_commas, "unregistered_user_policies"),
-}
-"""Converters for request bodies, by generic path. ``{}`` stands for an object name."""
-_RESPONSE_CONVERTERS: Final[dict[str, Callable[[Fields], Data]]] = {
-    "auth/azure/config": _convert_fields(lambda nanoseconds: nanoseconds // 10**9, "max_retry_delay", "retry_delay"),
-    "database/config/{}": _alias_rotation_statements,
-}
-_PASSWORD_ACCOUNT_FIELDS: Final = {
-    "auth/aws/config/client": "access_key",
-    "auth/ldap/config": "binddn",
-    "auth/userpass/users/{}": "",
-    "aws/config/root": "access_key",
-    "azure/config": "client_id",
-    "database/config/{}": "username",
-    "gcp/config": "",
-    "ldap/config": "binddn",
-}
-"""Objects whose password can change outside the files, with the field that names the account. They keep their password
-if a write omits it.
-"""
-_REPLACED_ON_WRITE: Final[dict[str, tuple[str, ...]]] = {
-    "auth/jwt/config": ("status",),
-    "auth/kubernetes/config": ("token_reviewer_jwt_set",),
-    "consul/config/access": (),
-    "consul/roles/{}": ("lease", "policies", "policy", "token_type"),
-    "identity/mfa/method/{}": ("id", "name", "namespace_id", "namespace_path", "type"),
-    "nomad/config/access": (),
-    "pki/roles/{}": ("backend",),
-    "ssh/roles/{}": (),
-    "system/config/cors": ("enabled",),
-    "system/quotas/config": (),
-    "system/quotas/lease-count/{}": ("counter", "name", "type"),
-    "system/quotas/rate-limit/{}": ("name", "type"),
-}
-"""Objects that a write replaces entirely, so that omitted fields, such as a role's limits, would be reset. The values
-are the fields that the server returns but does not accept.
-"""
-_JWT_KEY_SOURCES: Final = ("jwks_pairs", "jwks_url", "jwt_validation_pubkeys", "oidc_discovery_url")
-_DEPENDENT_FIELDS: Final = {
-    "key_type": ("key_bits", "signature_bits"),
-    "lease": ("ttl",),
-    "policies": ("consul_policies",),
-    "ttl": ("expiration",),
-    **{name: tuple(other for other in _JWT_KEY_SOURCES if other != name) for name in _JWT_KEY_SOURCES},
-}
-"""For each field, the other fields whose old values must not be sent again if it changes."""

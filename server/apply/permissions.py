@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping
-from typing import Final
+from typing import Any, Final
 
 from ...common.clock import system_time
 from ...common.errors import CaveauError
@@ -17,7 +17,7 @@ from ..mounts import plugins
 from ..mounts.mounts import Mount, MountEntry, Router
 from .api import Api
 from .compare import is_equivalent
-from .entry import ConfigFilesError, DeclaredConfig, Entry
+from .entry import ConfigFilesError, Data, DeclaredConfig, Entry
 from .objects import canonical_policy_path
 from .server_view import ServerView
 from .subjects import Subject, SubjectResolver
@@ -27,9 +27,22 @@ _EXPECTED: Final = {"can": True, "cannot": False}
 _USAGE_HINT: Final = "a test has the form ann: {can: {read: shop/db}, cannot: {delete: [shop/db, shop/web]}}"
 
 
+class EmptyServer(Api):
+    """Stands in for the server when only the files are tested."""
+
+    async def read(self, path: str) -> Data | None:
+        return None
+
+    async def list(self, path: str) -> Mapping[str, Any]:
+        return {}
+
+    async def openapi(self) -> Mapping[str, Any]:
+        return {}
+
+
 async def check_files(config: DeclaredConfig) -> int:
     """Run the permission tests without a server, and return their number. See ``PermissionTests.check``."""
-    server = ServerView(Api(), config.variables)
+    server = ServerView(EmptyServer(), config.variables)
     for entry in config.entries:
         server.add_declared_mount(entry)
     tests = await asyncio.to_thread(PermissionTests, server, config)  # loads the KV engine from disk

@@ -251,14 +251,14 @@ class MountSystem:
 
     async def revoke_other_sessions(self, req: Request, name: str) -> list[str]:
         """Revoke the sessions of the user with the alias ``name``, except the caller's, after a password change."""
-        from ..identity.credentials.credentials import Event  # loaded on first use
+        from ..identity.credentials.kinds import Event  # loaded on first use
 
         assert isinstance(req, CoreRequest)
         return await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_CHANGED, name)
 
     async def revoke_refresh_tokens(self, req: Request, name: str) -> None:
         """Report that the user with the alias ``name`` got a different password."""
-        from ..identity.credentials.credentials import Event  # loaded on first use
+        from ..identity.credentials.kinds import Event  # loaded on first use
 
         if isinstance(req, CoreRequest):  # otherwise the server itself calls the engine, as during a migration
             await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_OVERWRITTEN, name)

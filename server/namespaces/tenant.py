@@ -295,13 +295,17 @@ class Tenant:
 
     @cached_property
     def revoker(self) -> CredentialRevoker:
+        from ..identity.credentials.actions import RevocationActions
         from ..identity.credentials.credentials import CredentialRevoker
 
-        return CredentialRevoker(
-            self.namespace, self.store, self.tokens, self.identity, self.sessions, self.session_revocations,
+        actions = RevocationActions(
+            self.namespace, self.tokens, self.identity, self.sessions, self.session_revocations,
             self.two_factor, self.machine_certificates,
             partial(self.hooks.webhooks_owned_by, self.namespace), partial(self.hooks.disable_webhooks, self.namespace),
         )  # fmt: skip
+        return CredentialRevoker(
+            self.namespace, self.store, self.tokens, self.identity, self.sessions, self.session_revocations, actions
+        )
 
     @cached_property
     def deleted_accounts(self) -> DeletedAccounts:

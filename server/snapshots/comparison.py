@@ -59,13 +59,13 @@ class DecryptedView:
         return await self._physical.list(prefix, after, limit)
 
 
-def _has_keys_of(archive: Archive, seal: SealCore) -> bool:
+def has_keys_of(archive: Archive, seal: SealCore) -> bool:
     return decrypt_intact(seal.barrier.decrypt, SUMS_KEY, archive.sealed) == archive.sums
 
 
 def is_of_same_cluster(archive: Archive, seal: SealCore) -> bool:
     """Return whether a verified snapshot is from the running server's cluster. This authenticates nothing."""
-    return _has_keys_of(archive, seal) or archive.meta.get("cluster_id") == seal.hooks.cluster()["cluster_id"]
+    return has_keys_of(archive, seal) or archive.meta.get("cluster_id") == seal.hooks.cluster()["cluster_id"]
 
 
 async def undone_by(archive: Archive, seal: SealCore) -> dict[str, str]:
@@ -73,7 +73,7 @@ async def undone_by(archive: Archive, seal: SealCore) -> dict[str, str]:
     undone: dict[str, str] = {}
     state = await asyncio.to_thread(State, archive.state, is_verified=True)
     try:
-        has_its_keys = _has_keys_of(archive, seal)
+        has_its_keys = has_keys_of(archive, seal)
         barrier = seal.barrier if has_its_keys else await _own_barrier(state, seal)
         running, saved = DecryptedView(seal.physical, seal.barrier), DecryptedView(state, barrier)
         # The keys and machines of another cluster do not go back. They are what the owner restores its snapshot for.
@@ -102,7 +102,7 @@ async def schedules_to_keep(archive: Archive, seal: SealCore) -> list[Schedule]:
         return []
     state, kept = await asyncio.to_thread(State, archive.state, is_verified=True), []
     try:
-        barrier = seal.barrier if _has_keys_of(archive, seal) else await _own_barrier(state, seal)
+        barrier = seal.barrier if has_keys_of(archive, seal) else await _own_barrier(state, seal)
         running, saved = DecryptedView(seal.physical, seal.barrier), DecryptedView(state, barrier)
         with suppress(StoreError):  # ``undone_by`` reports it
             for name in await running.list(CONFIG_PREFIX):

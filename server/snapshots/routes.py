@@ -15,6 +15,7 @@ from ..mounts.route_groups import RouteGroup
 from .target import INCOMPLETE_SUFFIX
 
 if TYPE_CHECKING:
+    from .restore import SnapshotRestorer
     from .server_snapshots import ServerSnapshots
 
 
@@ -24,6 +25,7 @@ class RestoreParams(Params):
 
 class SnapshotRoutes(RouteGroup):
     snapshots: ServerSnapshots
+    restorer: SnapshotRestorer
 
     @read("storage/raft/snapshot", streams=True)
     async def save_snapshot(self, req: CoreRequest, p: NoParams) -> Response:
@@ -53,7 +55,7 @@ class SnapshotRoutes(RouteGroup):
         An uninitialized server accepts a snapshot from anyone, just as anyone can initialize it.
         """
         if req.token is None:
-            await self.snapshots.check_uninitialized(req.logical_request.peer)
+            await self.restorer.check_uninitialized(req.logical_request.peer)
         return await self._restore(req, p, force=True)
 
     async def _restore(self, req: CoreRequest, p: RestoreParams, *, force: bool) -> Response:
@@ -63,5 +65,5 @@ class SnapshotRoutes(RouteGroup):
         if (content := req.logical_request.content) is None:
             raise InvalidRequest("the request body must be a snapshot")
         authorize = None if req.token is None else req.authorize_again
-        undone = await self.snapshots.restore(content, authorize, force=force, allow_incomplete=p.allow_incomplete)
+        undone = await self.restorer.restore(content, authorize, force=force, allow_incomplete=p.allow_incomplete)
         return Response(warnings=[*map(Advice, undone)])

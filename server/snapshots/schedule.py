@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from math import inf
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...common.clock import rfc3339
@@ -15,14 +16,14 @@ from ...common.errors import StoreError, existing
 from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics, Value, value
 from ...framework.problems import Job, Problem
-from ...framework.storage import View
+from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact, is_stored
 from ...storage.repair.location import location_of
 from ...storage.store import Store, Transaction
 from ..seal.unseal import SealCore
 from .changes import Changes
 from .hold import RestoreHold
-from .ledger import read_ledger
+from .ledger import FileLedger, read_ledger
 from .records import (
     CARRYOVER_KEY,
     CONFIG_PREFIX,
@@ -32,6 +33,7 @@ from .records import (
     Status,
     ledger_key,
     recorded_names,
+    void_ledgers,
 )
 from .restore_report import RestoreReport
 from .retention import Retention
@@ -298,3 +300,22 @@ class Schedules:
         for name, status in self.statuses.items():
             yield value("snapshot.auto.last_good", status.good, name=name)
             yield value("snapshot.auto.consecutive_errors", float(status.errors + status.latest_errors), name=name)
+
+
+async def adapt_schedules(snapshot: ReadView, name: str, directory: Path) -> tuple[dict[str, bytes | None], bool]:
+    """Return the changes that fit a snapshot's schedules to a new machine, and whether one then uses ``directory``.
+
+    All schedules lose their status, which describes the old machine, and are therefore due. The schedule ``name`` moves
+    to ``directory``, whose parents depend on the user, unless the owner has chosen a directory with another name.
+    """
+    changes = await void_ledgers(snapshot)
+    if not (raw := await snapshot.get(CONFIG_PREFIX + name)):
+        return changes, False
+    schedule = Schedule.load(raw)
+    options = schedule.options
+    if options["storage_type"] != "local" or Path(options["path_prefix"]).parts[-2:] != directory.parts[-2:]:
+        return changes, False
+    changes[CONFIG_PREFIX + name] = replace(schedule, options={**options, "path_prefix": str(directory)}).dump()
+    if raw := await snapshot.get(ledger_key(name)):
+        changes[ledger_key(name)] = replace(FileLedger.load(raw), mount_point="").dump()
+    return changes, True

@@ -24,8 +24,8 @@ from .stored import list_snapshots, read_file, read_snapshot
 from .target import INCOMPLETE_SUFFIX, time_in_name
 
 if TYPE_CHECKING:
+    from .restore import SnapshotRestorer
     from .schedule import Schedules
-    from .server_snapshots import ServerSnapshots
 
 _RESTORE_PATH: Final = "sys/storage/raft/snapshot"
 _MAX_LISTED_SNAPSHOTS: Final = 1000  # of each schedule
@@ -44,7 +44,7 @@ class UndoSnapshotParams(Params):
 
 class StoredSnapshotRoutes(RouteGroup):
     schedules: Schedules
-    snapshots: ServerSnapshots
+    restorer: SnapshotRestorer
 
     @read("storage/raft/scheduled-snapshots", sudo=True, not_in_vault=True)
     async def list_stored_snapshots(self, req: CoreRequest, p: NoParams) -> Response:
@@ -87,7 +87,7 @@ class StoredSnapshotRoutes(RouteGroup):
     @read("storage/raft/undo-snapshots", sudo=True, not_in_vault=True)
     async def list_undo_snapshots(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the active node's snapshots of the data that restores have replaced, newest first."""
-        names = [file.name for file in await self.snapshots.undo_files()]
+        names = [file.name for file in await self.restorer.undo_files()]
         snapshots = [
             {"file": name, "time": rfc3339(time_in_name(name)), "incomplete": name.endswith(INCOMPLETE_SUFFIX)}
             for name in names[:_MAX_LISTED_SNAPSHOTS]
@@ -102,7 +102,7 @@ class StoredSnapshotRoutes(RouteGroup):
         It is denied if that path has a control group. The restore continues if the request times out.
         """
         await _check_may_upload(req, p.allow_incomplete)
-        path = next((file for file in await self.snapshots.undo_files() if file.name == p.file), None)
+        path = next((file for file in await self.restorer.undo_files() if file.name == p.file), None)
         if path is None:
             raise NotFound(f"the active node has no undo snapshot named {p.file[:128]!r}")
         return await self._restore(req, read_file(path), p.allow_incomplete)
@@ -114,7 +114,7 @@ class StoredSnapshotRoutes(RouteGroup):
                 raise PermissionDenied
 
         async with aclosing(content):
-            undone = await self.snapshots.restore(content, authorize, force=False, allow_incomplete=allow_incomplete)
+            undone = await self.restorer.restore(content, authorize, force=False, allow_incomplete=allow_incomplete)
         return Response(warnings=[*map(Advice, undone)])
 
 

@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
     from ..pipeline.pipeline import Pipeline
     from ..repair.healing import Healer
+    from ..snapshots.restore import SnapshotRestorer
     from ..snapshots.server_snapshots import ServerSnapshots
 
 AuditFactory = Callable[["ServerConfig", Clock, Metrics, Callable[["Record"], None] | None], Broker]
@@ -154,11 +155,17 @@ class Components(LocalServer):
     def snapshots(self) -> ServerSnapshots:
         from ..snapshots.server_snapshots import ServerSnapshots
 
+        return ServerSnapshots(self.seal, lambda: self.sealed)
+
+    @cached_property
+    def restorer(self) -> SnapshotRestorer:
+        from ..snapshots.restore import SnapshotRestorer
+
         def kept_entries(meta: Mapping[str, Any]) -> dict[str, bytes]:
             return self.schedules.entries_for_restore(meta) | self.restore_hold.entries_for_restore()
 
-        return ServerSnapshots(
-            self.seal, lambda: self.sealed, lambda: self.role.is_leader, self.suspend, self.resume,
+        return SnapshotRestorer(
+            self.snapshots, self.seal, lambda: self.sealed, lambda: self.role.is_leader, self.suspend, self.resume,
             on_data_replaced=self.storage_monitor.seal_check.forget, on_restored=self.lost_writes.note_restore,
             report=self.schedules.restore_report, ledger_lock=self.schedules.retention.restore_lock,
             kept_entries=kept_entries, unstored_abandoned=self.unstored_abandoned, copies=self.local_copies,

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from ..namespaces.inspector import Inspector
 
 _OF_SERVER = (
-    "audit", "bodies", "generate_root", "ha", "lost_writes", "metrics", "rekey", "rekey_recovery", "resume", "role",
-    "schedules", "seal", "snapshots", "suspend",
+    "audit", "bodies", "generate_root", "ha", "lost_writes", "metrics", "rekey", "rekey_recovery", "restorer", "resume",
+    "role", "schedules", "seal", "snapshots", "suspend",
 )  # fmt: skip
 _OF_TENANT = (
     "accounts", "ceremonies", "control_groups", "enrollments", "identity", "intents", "leases", "lockout_site", "mfa",

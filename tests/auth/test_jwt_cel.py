@@ -7,7 +7,7 @@ import time
 import pytest
 from caveau.auth.jwt.cel import SCHEMA
 from caveau.common.errors import InvalidRequest, NotFound
-from caveau.framework.toolkit.cel import Evaluator
+from caveau.framework.toolkit.cel.evaluator import Evaluator
 from caveau.tests.auth.test_jwt import OTHER, pem, token
 from caveau.tests.server.harness import Server
 from caveau.tests.support.tools import needs_cel

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.server.identity.credentials.credentials import KINDS, Event
+from caveau.server.identity.credentials.kinds import KINDS, Event
 from caveau.tests.docs.page import Shell, parse_steps, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.support.peers import free_port

@@ -14,7 +14,8 @@ from ....framework.listing import list_response
 from ....framework.messages import Lease, Request, Response
 from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, patch, read, update
-from ....framework.toolkit.cel import CEL_ROLES, CelEngine, Message, ProgramParams
+from ....framework.toolkit.cel.evaluator import Message
+from ....framework.toolkit.cel.roles import CEL_ROLES, CelEngine, ProgramParams
 from ....framework.wire import SECONDS
 from .. import name_policy, pem, responses
 from ..certificate_builder import CertificateTemplate

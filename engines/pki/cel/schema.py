@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....framework.toolkit.cel import Schema
+from ....framework.toolkit.cel.evaluator import Schema
 
 _KEY_USAGES = (
     "DigitalSignature", "ContentCommitment", "KeyEncipherment", "DataEncipherment", "KeyAgreement", "CertSign",

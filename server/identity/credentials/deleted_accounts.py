@@ -18,7 +18,8 @@ from ..mfa.status import TwoFactor
 from ..own_login_policy import POLICY_NAME
 from ..store.records import BY_COMMAND, Alias, Entity
 from ..store.store import IdentityStore
-from .credentials import CredentialRevoker, Event
+from .credentials import CredentialRevoker
+from .kinds import Event
 
 _KEPT_WARNING: Final = (
     "The user's entity keeps this name, so a new account with it needs their second factor, and then has their access. "

@@ -16,7 +16,8 @@ from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
 from ..base import METADATA, AliasFormatter, check_metadata, check_name, find_by_alias, list_response, select_by_alias
-from ..credentials.credentials import CredentialRevoker, Event
+from ..credentials.credentials import CredentialRevoker
+from ..credentials.kinds import Event
 from ..mfa.requirements import Requirements
 from ..store.directory import Directory, T, alias_names
 from ..store.records import BY_CLIENT, BY_COMMAND, EXTERNAL, Alias, Entity, Group, new_id

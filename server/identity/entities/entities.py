@@ -25,7 +25,8 @@ from ..base import (
     look_up,
     requested_fields,
 )
-from ..credentials.credentials import CredentialRevoker, Event
+from ..credentials.credentials import CredentialRevoker
+from ..credentials.kinds import Event
 from ..mfa.requirements import Requirements
 from ..store.email_addresses import TAKEN_MESSAGE
 from ..store.records import Entity, display_policies, new_id

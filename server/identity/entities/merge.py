@@ -13,7 +13,8 @@ from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
 from ..base import AliasFormatter
-from ..credentials.credentials import CredentialRevoker, Event
+from ..credentials.credentials import CredentialRevoker
+from ..credentials.kinds import Event
 from ..grants.holders import Holder, Holders
 from ..grants.merging import merged_grants
 from ..mfa.requirements import Requirements

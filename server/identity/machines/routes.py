@@ -33,9 +33,10 @@ from ...access.tokens.entry import login_key
 from ...access.tokens.tokens import TokenEntry, TokenStore
 from ...config.public_address import parse_url
 from ...mounts.mounts import Mount
-from ..credentials.credentials import MACHINE_NOTICE, CredentialRevoker, Event
+from ..credentials.credentials import MACHINE_NOTICE, CredentialRevoker
 from ..credentials.deleted_accounts import DeletedAccounts
 from ..credentials.issued_join_codes import IssuedJoinCodes
+from ..credentials.kinds import Event
 from ..credentials.machine_certificates import MachineCertificates, holder_key
 from ..credentials.sessions import REVOKE_PATH, Scope, Sessions
 from ..store.records import Entity

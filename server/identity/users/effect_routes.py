@@ -11,7 +11,7 @@ from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts
-from ..credentials.credentials import KINDS, Event
+from ..credentials.kinds import KINDS, Event
 from ..store.store import IdentityStore
 from .offboarding import Offboarding
 from .recovery import DISABLED_WARNING

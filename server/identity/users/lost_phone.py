@@ -12,7 +12,8 @@ from ...access.requests.subrequests import Subrequests
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts
 from ..base import EntityId
-from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker
+from ..credentials.kinds import Event
 from ..mfa.enforcer import MfaEnforcer
 from ..store.records import Entity
 from ..store.store import IdentityStore

@@ -33,7 +33,8 @@ from ...access.tokens.entry import login_key
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts, Login, visible_name
 from ..base import EntityId
-from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker
+from ..credentials.kinds import Event
 from ..credentials.sessions import Sessions
 from ..mfa.changes import missing_permission
 from ..mfa.requirements import Requirements

@@ -19,7 +19,8 @@ from ...mounts.mounts import Mount, Router
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts, Login, name_list
 from ..base import EntityId
-from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker
+from ..credentials.kinds import Event
 from ..mfa.changes import Change, as_administrator, change_factors, missing_permission
 from ..mfa.self_service import SelfService
 from ..own_login_policy import LITERAL_MOUNT_PATH, policy_name, policy_text

@@ -15,7 +15,8 @@ from ...access.tokens.entry import TokenEntry
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts, name_list, visible_name
 from ..base import EntityId
-from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker
+from ..credentials.kinds import Event
 from ..credentials.sessions import Scope, Sessions
 from ..oidc.records import OidcCollections
 from ..store.records import Entity

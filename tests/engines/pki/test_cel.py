@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.pki.cel.schema import SCHEMA
-from caveau.framework.toolkit.cel import Evaluator
+from caveau.framework.toolkit.cel.evaluator import Evaluator
 from caveau.tests.support.tools import needs_cel
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
-from caveau.server.apply.api import Api
+from caveau.server.apply.permissions import EmptyServer
 from caveau.server.apply.server_view import ServerView
 
 
-class RecordingApi(Api):
+class RecordingApi(EmptyServer):
     """A fake API that records writes. It has one mount of each type, at a path that differs from the type's name."""
 
     def __init__(self) -> None:

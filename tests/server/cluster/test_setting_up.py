@@ -244,6 +244,6 @@ async def test_leader_that_is_deposed_while_it_restores_a_snapshot_follows(two, 
         return 1
 
     async with node.core.seal.lock:
-        await node.core.snapshots._switch_data(switch, {})
+        await node.core.restorer._switch_data(switch, {})
     assert other.core.role.is_leader
     assert [await write_status(member) for member in (node, other)] == [200, 200]

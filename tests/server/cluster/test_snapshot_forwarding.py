@@ -21,8 +21,8 @@ async def test_a_restore_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async with cluster() as two:
         active, standby = two.nodes
-        monkeypatch.setattr(active.core.snapshots, "restore", restore)
-        monkeypatch.setattr(standby.core.snapshots, "restore", None)
+        monkeypatch.setattr(active.core.restorer, "restore", restore)
+        monkeypatch.setattr(standby.core.restorer, "restore", None)
         for path in (PATH, f"{PATH}-force"):
             response = await standby.ask("POST", path, content)
             assert response.status == 204
@@ -37,7 +37,7 @@ async def test_a_rejection_does_not_wait_for_the_upload(monkeypatch: pytest.Monk
 
     async with cluster() as two:
         active, standby = two.nodes
-        monkeypatch.setattr(active.core.snapshots, "restore", restore)
+        monkeypatch.setattr(active.core.restorer, "restore", restore)
         response = await standby.ask("POST", PATH, bytes(5 << 20))
         assert (response.status, response.errors) == (400, ["it is no snapshot"])
         await standby.client.close()

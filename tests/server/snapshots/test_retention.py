@@ -184,7 +184,7 @@ async def test_a_snapshot_that_becomes_due_during_a_restore_is_not_reported(serv
         server.clock.advance(1)
 
     run_after(monkeypatch, server.core.snapshots, "save", note_snapshot)
-    run_after(monkeypatch, server.core.snapshots, "_read_node_entries", become_due)
+    run_after(monkeypatch, server.core.restorer, "_read_node_entries", become_due)
     await restore(server, snapshot)
     await asyncio.gather(*rounds, return_exceptions=True)  # The restore cancels it.
     await after(DAY)

@@ -124,7 +124,7 @@ async def test_a_namespace_that_is_created_during_a_restore_stops_it(server: Ser
         await server.call("update", "sys/namespaces/a")
 
     with pytest.raises(InvalidRequest, match="a namespace was created during the restore"):
-        await server.core.snapshots.restore(in_chunks(content), authorize, force=False)
+        await server.core.restorer.restore(in_chunks(content), authorize, force=False)
     assert (await server.call("read", "sys/namespaces/a")).data
 
 

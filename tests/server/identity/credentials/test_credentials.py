@@ -14,8 +14,8 @@ from caveau.server.access.requests.request import CoreRequest
 from caveau.server.access.tokens.join_tokens import JOIN_TOKEN_PREFIX
 from caveau.server.cluster.admission import create_join_token
 from caveau.server.cluster.proof import parse_token
-from caveau.server.identity.credentials import credentials, issued_join_codes
-from caveau.server.identity.credentials.credentials import KINDS, Event
+from caveau.server.identity.credentials import actions, credentials, issued_join_codes
+from caveau.server.identity.credentials.kinds import KINDS, Event
 from caveau.server.mounts.layout import MACHINE_CERTIFICATES
 from caveau.server.repair.lost_writes import LostWrites
 from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
@@ -326,7 +326,7 @@ def new_server():
 @pytest.fixture
 async def server(monkeypatch, new_server):
     monkeypatch.setattr("caveau.auth.password_hashes.BCRYPT_COST", 4)
-    monkeypatch.setattr(credentials, "_BATCH_SIZE", 1)
+    monkeypatch.setattr(actions, "_BATCH_SIZE", 1)
     server = await new_server.prepare()
     await server.policy("all", allow("*") + EVENTS)
     client = {"key": "fast", "redirect_uris": CALLBACK, "assignments": "allow_all"}

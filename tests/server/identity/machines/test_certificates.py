@@ -9,7 +9,7 @@ import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.config import ListenerConfig
 from caveau.server.identity.credentials import machine_certificates
-from caveau.server.identity.credentials.credentials import KINDS, Event
+from caveau.server.identity.credentials.kinds import KINDS, Event
 from caveau.server.identity.machines import certificate_name_routes, certificate_names
 from caveau.server.mounts.layout import MACHINE_CERTIFICATES
 from caveau.server.process.certificates import mount as listener_certificates

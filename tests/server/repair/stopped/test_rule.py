@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 from caveau.common.errors import StorageDamaged
-from caveau.server.identity.credentials.credentials import KINDS
+from caveau.server.identity.credentials.kinds import KINDS
 from caveau.server.mounts.layout import MACHINE_CERTIFICATES
 from caveau.server.repair.stopped.outcome import RepairResult, format_sections
 from caveau.server.repair.stopped.run import Declined
