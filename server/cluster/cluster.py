@@ -32,7 +32,7 @@ from .cluster_metrics import ClusterMetrics
 from .joining import Joiner
 from .key_erasure import KeyErasure
 from .local_node import AuditUnseal, MemberRecord
-from .member_reports import DISK_ID_FIELD, INSTANCE_FIELD, KNOWN_DISKS_FIELD, SEALED_FIELD, MemberReports
+from .member_reports import DISK_ID_FIELD, INSTANCE_FIELD, SEALED_FIELD, MemberReports
 from .node import ClusterNode
 from .peer_unseal import PeerUnseal, delete_peer_credentials
 from .port import HELLO, CallbackProtocol
@@ -156,7 +156,6 @@ class Cluster(ClusterNode):
             SEALED_FIELD: self._seal.sealed,
             DISK_ID_FIELD: self.disk_id,
             INSTANCE_FIELD: self.store.transport.instance_id,
-            KNOWN_DISKS_FIELD: (),  # unused, but 0.10.0 treats a report without it as no response
         }
 
     async def fetch_certificate(self, server: Server) -> bytes:

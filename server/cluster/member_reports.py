@@ -14,7 +14,6 @@ from .node import HANDOVER_FIELD
 from .port import HELLO
 
 SEALED_FIELD, DISK_ID_FIELD, INSTANCE_FIELD = "sealed?", "disk_id?", "instance_id?"
-KNOWN_DISKS_FIELD = "known_disks?"
 _FETCH_TIMEOUT_SECONDS = 3.0
 
 

@@ -170,8 +170,8 @@ class FollowerTrace:
 
     round_trip: float
     fsync: float
-    waiting: float | None = None
-    busy: float | None = None
+    waiting: float = 0.0
+    busy: float = 0.0
     voter: bool = True
 
 

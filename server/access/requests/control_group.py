@@ -47,14 +47,12 @@ class NeedsApproval(Exception):
 class Approval:
     """One entity's approval. ``time`` is in seconds since the epoch.
 
-    ``factors`` has names, which need not be unique and decide nothing. It is stored for a peer with 0.10.0.
     The approval counts while ``generation`` is the entity's current one (see ``identity/store/generations.py``).
     """
 
     entity_id: str
     entity_name: str
     time: float
-    factors: tuple[str, ...] = ()
     generation: str = later_field("", ignorable=True)
 
 
@@ -89,7 +87,9 @@ class PendingRequest(StoredRecord):
         """Decode a stored pending request, including its factors and approvals."""
         values: dict[str, Any] = jsontext.loads(raw)
         values["factors"] = tuple(from_stored(Factor, tuples(record)) for record in values["factors"])
-        values["approvals"] = tuple(from_stored(Approval, tuples(record)) for record in values["approvals"])
+        for record in values["approvals"]:
+            record.pop("factors", None)  # Releases up to 0.11.0 stored these names, which decide nothing.
+        values["approvals"] = tuple(from_stored(Approval, record) for record in values["approvals"])
         return from_stored(cls, values)
 
 
@@ -220,9 +220,8 @@ class ControlGroups:
             problem = "the requester has created your token: approve with a token from your own login."
         elif factors:
             others = tuple(previous for previous in pending.approvals if previous.entity_id != profile.id)
-            names = tuple(factor.name for factor in factors)
             generation = await self._generation(pending.home, profile.id)
-            approval = Approval(profile.id, profile.name, self._clock.time(), names, generation)
+            approval = Approval(profile.id, profile.name, self._clock.time(), generation)
             pending = replace(pending, approvals=(*others, approval))
             root_view(req).put(_key(entry), pending.dump())
         elif not _factors_for(profile, pending):

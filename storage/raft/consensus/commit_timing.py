@@ -85,8 +85,6 @@ class CommitTiming:
 def _follower_parts(follower: FollowerTrace) -> CommitParts:
     """Split a follower's round trip. The limits matter if its clock runs at another rate, and for the response to a
     resent entry, which reports an earlier fsync."""
-    if follower.busy is None or follower.waiting is None:
-        return CommitParts(disk=min(follower.fsync, follower.round_trip))
     busy = min(follower.busy, follower.round_trip)
     waiting = min(follower.waiting, busy)
     disk = min(follower.fsync, busy - waiting)

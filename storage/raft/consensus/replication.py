@@ -422,8 +422,6 @@ class Replication:
             read_round=request.read_round,
             sent_at=request.sent_at,
             fsync_seconds=self._outbox.last_fsync_seconds,
-            waiting_seconds=0.0,
-            busy_seconds=0.0,
         )
         self._outbox.send_now(leader, response)
 

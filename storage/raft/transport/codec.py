@@ -23,11 +23,6 @@ class MalformedMessage(ValueError):
     """The bytes are not a valid message. The connection on which they arrived must be closed."""
 
 
-def _accepted_types(annotation: Any) -> tuple[type, ...]:
-    """A field that accepts None is optional, because an earlier release does not send it."""
-    return get_args(annotation) if isinstance(annotation, UnionType) else (get_origin(annotation) or annotation,)
-
-
 class _WireFormat:
     """The wire format of one message class."""
 
@@ -38,7 +33,7 @@ class _WireFormat:
         self._wire_names = tuple(wire_names.items())
         self._fields = [
             # Only ``sent_at`` has a sign, which marks the stream. All other numbers are counts or durations.
-            (wire_names[attribute], _accepted_types(annotation), -inf if attribute == "sent_at" else 0)
+            (wire_names[attribute], get_origin(annotation) or annotation, -inf if attribute == "sent_at" else 0)
             for attribute, annotation in get_type_hints(message_class).items()
         ]
 
@@ -50,14 +45,14 @@ class _WireFormat:
         return wire_map
 
     def from_map(self, wire_map: dict[str, Any]) -> Frame:
-        """Build the message, ignoring unknown keys. Raises MalformedMessage if a required field is missing, or a field
+        """Build the message, ignoring unknown keys. Raises MalformedMessage if a field is missing, or a field
         has another type or a number that is out of range."""
         values: list[Any] = []
-        for wire_name, accepted_types, minimum in self._fields:
+        for wire_name, expected_type, minimum in self._fields:
             value: Any = wire_map.get(wire_name)
             field_type = type(value)
             is_out_of_range = (field_type is int or field_type is float) and not (value >= minimum and abs(value) < inf)
-            if field_type not in accepted_types or is_out_of_range:
+            if field_type is not expected_type or is_out_of_range:
                 raise MalformedMessage(f"invalid field {wire_name} in {self.wire_type}")
             values.append(_decode_entries(value) if field_type is list else value)
         return self.message_class(*values)

@@ -103,10 +103,10 @@ class AppendEntriesResponse:
     sent_at: float
     fsync_seconds: float = 0.0
     """The duration of the follower's last fsync."""
-    waiting_seconds: float | None = None
-    """How long the request has waited for a cycle that was syncing earlier entries. 0.10.0 does not send it."""
-    busy_seconds: float | None = None
-    """The time from the arrival of the request to this response. 0.10.0 does not send it."""
+    waiting_seconds: float = 0.0
+    """How long the request has waited for a cycle that was syncing earlier entries."""
+    busy_seconds: float = 0.0
+    """The time from the arrival of the request to this response."""
 
 
 @record_class(frozen=True, slots=True)

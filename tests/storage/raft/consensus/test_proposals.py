@@ -101,7 +101,6 @@ def test_a_restore_invalidates_every_cached_key():
     ("follower", "parts"),
     [
         (FollowerTrace(10.0, 3.0, 2.0, 6.0), CommitParts(network=4.0, disk=3.0, program=1.0, waiting=2.0)),
-        (FollowerTrace(10.0, 3.0), CommitParts(disk=3.0)),  # from 0.10.0, so the rest is unexplained
         (FollowerTrace(10.0, 700.0, 0.0, 1.0), CommitParts(network=9.0, disk=1.0)),  # the entry was resent
     ],
 )

@@ -338,7 +338,7 @@ def test_a_response_repeats_the_round_and_the_time_of_its_request(prev):
     node.receive_append(prev=prev, prev_term=1, term=2, leader="c")
     ((receiver, response),) = node.run_cycle()
     assert receiver == node.raft.leader.id == "c"
-    assert replace(response, fsync_seconds=0.0, waiting_seconds=None, busy_seconds=None) == AppendEntriesResponse(
+    assert replace(response, fsync_seconds=0.0, waiting_seconds=0.0, busy_seconds=0.0) == AppendEntriesResponse(
         term=2, success=prev == 5, next_index=6, conflict=False, read_round=1, sent_at=1.0
     )
 

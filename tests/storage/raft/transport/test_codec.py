@@ -79,8 +79,6 @@ WIRE_FORMATS = [
          "log_incomplete": False, "members": b"c", "previous_members": b"p"},
     ),
 ]  # fmt: skip
-ADDED_FIELDS = {"waiting", "busy"}
-"""0.10.0 does not send these."""
 EVERY_MESSAGE = pytest.mark.parametrize(
     ("message", "on_wire"), WIRE_FORMATS, ids=[type(message).__name__ for message, _ in WIRE_FORMATS]
 )
@@ -101,8 +99,7 @@ def test_the_wire_format_does_not_change(message, on_wire):
 def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
     for field in on_wire:
         without_field = {key: value for key, value in on_wire.items() if key != field}
-        omissions = [] if field in ADDED_FIELDS else [without_field]
-        for malformed in (*omissions, on_wire | {field: -1}, on_wire | {field: {}}):
+        for malformed in (without_field, on_wire | {field: -1}, on_wire | {field: {}}):
             with pytest.raises(MalformedMessage):
                 decode(msgpack.packb(malformed))
 
@@ -137,12 +134,6 @@ def test_a_time_must_be_finite_and_only_the_time_of_sending_may_be_negative(mess
             else:
                 with pytest.raises(MalformedMessage, match=field):
                     decode(data)
-
-
-def test_the_response_of_a_follower_of_the_previous_release_is_accepted():
-    message, on_wire = WIRE_FORMATS[1]
-    old = {field: value for field, value in on_wire.items() if field not in ADDED_FIELDS}
-    assert decode(msgpack.packb(old)) == replace(message, waiting_seconds=None, busy_seconds=None)
 
 
 def test_fields_and_message_types_of_later_versions_are_ignored():
