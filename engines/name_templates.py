@@ -13,13 +13,14 @@ import re
 import secrets
 import string
 import uuid
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from ..common.errors import InvalidRequest
 from ..common.formats.go_dates import format_go_time
 from ..common.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 from ..framework.formats.base64text import strip_file_text
+from ..framework.formats.old_template_syntax import translate
 
 _MAX_TEMPLATE_LENGTH = 4096
 _MAX_FUNCTION_RESULT_LENGTH = 4096
@@ -67,7 +68,7 @@ def render_text(template: str, fields: Mapping[str, str], now: float) -> str:
     if len(template) > _MAX_TEMPLATE_LENGTH:
         raise InvalidRequest(f"it has more than {_MAX_TEMPLATE_LENGTH} characters")
     try:
-        tree = parse(template, max_depth=_MAX_NESTING_DEPTH, legacy_syntax=True)
+        tree = parse(translate(template), max_depth=_MAX_NESTING_DEPTH)
     except TemplateSyntaxError as error:
         if error.problem is SyntaxProblem.MISSING_END and error.excerpt != "if":
             raise _undefined_function(error.excerpt) from None
@@ -75,6 +76,15 @@ def render_text(template: str, fields: Mapping[str, str], now: float) -> str:
     if tree.definitions:
         raise _undefined_function("define")
     return _Evaluator(fields, _functions(now)).render(tree.nodes)
+
+
+def reject_old_syntax(setting: str, template: str, stored: str = "") -> None:
+    """Raise InvalidRequest if Go reads ``template`` differently than ``render`` does, unless it is already ``stored``.
+
+    Call this for every write of a template, after a sample has been rendered.
+    """
+    if template != stored and (corrected := translate(template)) != template:
+        raise InvalidRequest(f"{setting}: Vault reads this template differently than Caveau did: write {corrected}")
 
 
 def shorten_name(name: str, max_bytes: int) -> str:
@@ -131,8 +141,7 @@ class _Evaluator:
         if pipeline.variables:
             raise InvalidRequest(f"template variables such as {pipeline.variables[0][:32]!r} are not supported")
         piped: list[_Value] = []
-        for command in pipeline.commands:
-            first, *rest = _separate_fields(command)
+        for first, *rest in pipeline.commands:
             if isinstance(first, nodes.Function):
                 piped = [self._call(first.name, [*map(self._evaluate_operand, rest), *piped])]
                 continue
@@ -149,7 +158,7 @@ class _Evaluator:
         match operand:
             case nodes.Literal(value=str() | int() as value) if _SUPPORTED_LITERAL.fullmatch(operand.source):
                 return value
-            case nodes.FieldChain(names=(name,)):
+            case nodes.FieldChain(target=nodes.Dot(), names=(name,)):
                 if name not in self._fields:
                     known_fields = ", ".join(f".{field}" for field in self._fields)
                     raise InvalidRequest(f"unknown field .{name}; use one of: {known_fields}")
@@ -178,20 +187,6 @@ class _Evaluator:
         if isinstance(result, str) and len(result) > _MAX_FUNCTION_RESULT_LENGTH:
             raise InvalidRequest(f"the result of {name} is longer than {_MAX_FUNCTION_RESULT_LENGTH} characters")
         return result
-
-
-def _separate_fields(command: nodes.Command) -> Iterator[nodes.Expression]:
-    """Yield the operands of a command, with each field as an operand of its own.
-
-    All values are strings or numbers and have no fields, so ``truncate 8.RoleName`` means ``truncate 8 .RoleName``.
-    """
-    for operand in command:
-        if isinstance(operand, nodes.FieldChain):
-            if not isinstance(operand.target, nodes.Dot):
-                yield operand.target
-            yield from (nodes.FieldChain(nodes.Dot(), (name,)) for name in operand.names)
-        else:
-            yield operand
 
 
 def _undefined_function(name: str) -> InvalidRequest:

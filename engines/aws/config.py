@@ -16,7 +16,7 @@ from ...framework import Field, NoParams, Params, Request, Response, read, updat
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import PASTED, SECONDS
-from ..name_templates import render
+from ..name_templates import reject_old_syntax, render
 
 DEFAULT_USERNAME_TEMPLATE = (
     '{{if (eq .Type "STS")}}{{printf "vault-%s-%s" (unix_time) (random 20) | truncate 32}}{{else}}'
@@ -143,6 +143,7 @@ class ConfigRoutes(AwsRoot[RootConfig]):
         """Configure the connection to AWS. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or RootConfig()
         config = old.apply_update(p, self.clock.time())
+        reject_old_syntax("username_template", config.username_template, old.username_template)
         self.save_config(req, old, config)
         req.notify("aws/config-write")
         warnings = config.update_warnings(old, p)

@@ -20,7 +20,7 @@ from ...framework.toolkit.schedules import normalize_schedule_changes
 from ...framework.vault_types import duration_problem, integer_problem
 from .. import passwords
 from ..accounts import Account, AccountError, PasswordRotator, RotationEvent, find_accepted_password
-from ..name_templates import render
+from ..name_templates import reject_old_syntax, render
 from .account import DatabaseAccount
 from .connection import Connection, connection_warnings, merge_details, private_keys
 from .credential_types import generate_rsa_key
@@ -312,6 +312,7 @@ class ConnectionRoutes(LeftoverRoutes):
                     raise InvalidRequest(f"{problem} (the plugin must rename its attribute problem to config_error)")
                 if (template := connection.details.get("username_template")) and not server.generates_usernames:
                     render(str(template), {"DisplayName": "token", "RoleName": "role"}, self.clock.time())
+                    reject_old_syntax("username_template", str(template), str(old.details.get("username_template")))
                 if connection.self_managed:
                     if "self_managed" not in server.settings.specs:
                         raise InvalidRequest("self_managed is not supported for this type of database")

@@ -15,6 +15,7 @@ from ...framework.messages import Trial
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
 from ...framework.wire import PAIRS, SECONDS, STRINGS
+from ..name_templates import reject_old_syntax
 from ..stored_roles import RoleName, RoleRoutes
 from .connection import Connection
 from .credential_types import CREDENTIAL_TYPES, SECRET_SETTINGS, check_config, config_warnings
@@ -109,6 +110,9 @@ class DatabaseRoles(RoleRoutes[Role]):
         role = replace(old, **await role_updates(p, old.credential_type))
         if not role.db_name:
             raise InvalidRequest("database name is required")
+        if role.credential_type == "client_certificate":
+            template, stored = (each.credential_config.get("common_name_template", "") for each in (role, old))
+            reject_old_syntax("common_name_template", template, stored)
         self.store_role(req, p.name, role)
         req.try_setting(Trial("the test of db_name", partial(self._try_connection, req, p.name, role.db_name), ()))
         warnings = config_warnings(role.credential_type, p.credential_config)

@@ -11,7 +11,7 @@ from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
 from ...framework import Field, NoParams, Params, Request, Response, read, update
 from ...framework.wire import SECONDS
-from ..name_templates import render
+from ..name_templates import reject_old_syntax, render
 
 _NO_FEDERATION_WARNING = (
     "identity_token_audience has no effect: Caveau has no workload identity federation. Without credentials, the "
@@ -104,6 +104,7 @@ class ConfigRoutes(GoogleRotation[Config]):
         """Configure the connection to Google Cloud. Settings and services that are omitted keep their values."""
         old = await self.config_or_default(req.storage)
         config = old.changed(p)
+        reject_old_syntax("username_template", config.username_template, old.username_template)
         self.save_config(req, old, config.with_next_rotation(old, self.clock.time()))
         req.notify("gcp/config-write")
         warnings = config.warnings() + config.endpoint_warnings(old, p)

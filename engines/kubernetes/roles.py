@@ -19,7 +19,7 @@ from ...framework.params import PageParams
 from ...framework.settings import Settings
 from ...framework.wire import COMMA_STRINGS, LOWER_NAME, PAIRS, SECONDS
 from .. import stored_roles
-from ..name_templates import render
+from ..name_templates import reject_old_syntax, render
 from . import rbac_rules
 
 NAME_TEMPLATE = (
@@ -152,8 +152,10 @@ class KubernetesRoles(stored_roles.StoredRoles[Role]):
     @update("roles/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
         """Create or update a role. Settings that are omitted keep their values."""
-        role = (await self.role(req.storage, p.name) or Role()).changed(p)
+        old = await self.role(req.storage, p.name) or Role()
+        role = old.changed(p)
         warnings = await validate_role_syntax(role, self.clock.time())
+        reject_old_syntax("name_template", role.name_template, old.name_template)
         self.store_role(req, p.name, role)
         return Response(warnings=warnings) if warnings else None
 

@@ -51,6 +51,10 @@ class Change:
     dn: Value
     parts: _Parts = ()
 
+    @property
+    def values(self) -> list[Value]:
+        return [self.dn, *(value for _, _, values in self.parts for value in values)]
+
     def render(self, fields: Mapping[str, str], now: float) -> RenderedChange:
         """Render the DN and all values of the change. Raises InvalidRequest if a template fails."""
         parts = [

@@ -11,7 +11,7 @@ from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.formats.base64text import decode_text
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRING
-from ..name_templates import render
+from ..name_templates import reject_old_syntax, render
 from ..stored_roles import StoredRoles
 from .config_routes import ConfigRoutes
 from .ldif import RenderedChange, parse
@@ -113,7 +113,13 @@ class RoleRoutes(ConfigRoutes, StoredRoles[Role]):
     @update("role/{name:nested}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
         """Create or update a dynamic role. Omitted settings keep their values."""
-        role = (await self.role(req.storage, p.name) or Role()).changed(p)
+        old = await self.role(req.storage, p.name) or Role()
+        role = old.changed(p)
+        reject_old_syntax("username_template", role.username_template, old.username_template)
+        for name in _LDIF_SETTINGS:
+            if (text := getattr(role, name)) != getattr(old, name):
+                for value in (value for change in parse(text) for value in change.values):
+                    reject_old_syntax(name, value.template)
         self.store_role(req, p.name, role)
         return Response(warnings=warnings) if (warnings := role.warnings()) else None
 

@@ -16,7 +16,7 @@ from ...framework.toolkit.stored_config import KEY, StoredConfig, check_url
 from ...framework.wire import SECONDS
 from .. import passwords
 from ..accounts import AccountEngine, AccountError, ChangeRejected, PasswordRotator, RotationEvent
-from ..name_templates import render
+from ..name_templates import reject_old_syntax, render
 from .connection import Connection, RootCredentials
 from .management import ManagementClient
 
@@ -99,6 +99,7 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
                 self.root.pending.clear(req.storage, ROOT)
             if connection.username_template:
                 render(connection.username_template, {"DisplayName": "token", "RoleName": "role"}, self.clock.time())
+                reject_old_syntax("username_template", connection.username_template, old.username_template)
             if p.verify_connection:
                 try:
                     await self.rabbitmq.verify_admin(

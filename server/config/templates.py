@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from ...common.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 from ...common.formats.regex import Regex
+from ...framework.formats.old_template_syntax import translate
 
 _ROUTES: Final = Path("/proc/net/route")
 
@@ -36,6 +37,8 @@ def render(text: str, places: InterfaceAddresses | None = None) -> str:
 
     An action that finds no address is left as it is. ``places`` defaults to the addresses of this machine.
     """
+    if (corrected := translate(text, is_address=True)) != text:
+        raise ValueError(f"go-sockaddr reads this template differently than earlier releases did: write {corrected}")
     body = _parse(text)
     addresses = _interfaces() if places is None else places
     rendered = ""
@@ -96,8 +99,10 @@ def _default_interface() -> str:
 def _parse(text: str) -> list[nodes.Text | nodes.Action]:
     """Parse a template that consists only of text and pipelines. Raises ValueError."""
     try:
-        tree = parse(text, legacy_syntax=True)
+        tree = parse(text)
     except TemplateSyntaxError as error:
+        if error.problem is SyntaxProblem.UNCLOSED_ACTION:
+            raise ValueError("unterminated template: }} is missing") from None
         is_after_pipe = error.problem is SyntaxProblem.MISSING_COMMAND_AFTER_PIPE
         if (is_after_pipe or error.problem is SyntaxProblem.MISSING_COMMAND) and not error.excerpt:
             raise _unknown_function("", is_first=not is_after_pipe) from None
@@ -105,8 +110,6 @@ def _parse(text: str) -> list[nodes.Text | nodes.Action]:
     body = [node for node in tree.nodes if isinstance(node, nodes.Text | nodes.Action)]
     if tree.definitions or len(body) != len(tree.nodes):
         raise _not_a_pipeline(text)
-    if any(isinstance(node, nodes.Text) and "{{" in node.text for node in body):
-        raise ValueError("unterminated template: }} is missing")
     return body
 
 

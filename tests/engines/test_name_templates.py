@@ -7,7 +7,8 @@ import re
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.engines.name_templates import render
+from caveau.engines.name_templates import reject_old_syntax, render, render_text
+from caveau.tests.server.harness import Server
 
 FIELDS = {"DisplayName": "token-alice", "RoleName": "Reports"}
 NOW = 1_766_298_645.5  # 2025-12-21 06:30:45
@@ -89,3 +90,57 @@ def test_the_default_name_for_postgresql():
 def test_invalid_templates_are_rejected(template, message):
     with pytest.raises(InvalidRequest, match=message):
         render(template, FIELDS, NOW)
+
+
+@pytest.mark.parametrize(
+    ("old", "corrected", "text"),
+    [
+        ("{{truncate 010 .DisplayName}}", "{{truncate 10 .DisplayName}}", "token-alic"),
+        ("{{truncate 2.RoleName}}", "{{truncate 2 .RoleName}}", "Re"),
+        ("{{replace `a` .RoleName.RoleName}}", "{{replace `a` .RoleName .RoleName}}", "Reports"),
+        ("{{.RoleName}}{{x", '{{.RoleName}}{{"{{"}}x', "Reports{{x"),
+        ("{{`a\rb`}}", '{{(printf "%s%s%s" `a` "\r" `b`)}}', "a\rb"),
+    ],
+)
+def test_the_old_syntax_is_accepted_only_if_it_is_already_stored(old, corrected, text):
+    with pytest.raises(InvalidRequest, match=re.escape(f"write {corrected}")):
+        reject_old_syntax("username_template", old)
+    reject_old_syntax("username_template", old, old)
+    reject_old_syntax("username_template", corrected)
+    assert render_text(old, FIELDS, NOW) == render_text(corrected, FIELDS, NOW) == text
+
+
+def test_what_both_syntaxes_read_alike_is_accepted():
+    reject_old_syntax("username_template", '010{{random 07}}{{/* 010 */}}{{"}}010" | sha256}}{{timestamp `02 010`}}')
+
+
+LDIF = "dn: cn=TEMPLATE,dc=example\nobjectClass: person"
+LDAP_ROLE = {"creation_ldif": "dn: cn=a\ncn: a", "deletion_ldif": "dn: cn=a\nchangetype: delete"}
+RABBITMQ = {"connection_uri": "http://127.0.0.1", "username": "a", "password": "b", "verify_connection": False}
+DATABASE = {
+    "plugin_name": "postgresql-database-plugin",
+    "connection_url": "postgres://a@127.0.0.1",
+    "verify_connection": False,
+}
+KUBERNETES_ROLE = {"allowed_kubernetes_namespaces": "*", "service_account_name": "a"}
+
+
+@pytest.mark.parametrize(
+    ("path", "setting", "others"),
+    [
+        ("aws/config/root", "username_template", {}),
+        ("database/config/a", "username_template", DATABASE),
+        ("gcp/config", "username_template", {}),
+        ("kubernetes/roles/a", "name_template", KUBERNETES_ROLE),
+        ("ldap/role/a", "username_template", LDAP_ROLE),
+        ("ldap/role/a", "creation_ldif", LDAP_ROLE),
+        ("rabbitmq/config/connection", "username_template", RABBITMQ),
+    ],
+)
+async def test_engines_reject_new_templates_in_the_old_syntax(path, setting, others):
+    server, engine = await Server().start(), path.partition("/")[0]
+    await server.call("update", f"sys/mounts/{engine}", {"type": engine})
+    text = (LDIF if setting == "creation_ldif" else "TEMPLATE").replace("TEMPLATE", "v{{random 010 | lowercase}}")
+    with pytest.raises(InvalidRequest, match=rf"{setting}: .*write .*random 10 "):
+        await server.call("update", path, others | {setting: text})
+    await server.call("update", path, others | {setting: text.replace("010", "10")})

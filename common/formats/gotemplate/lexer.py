@@ -8,16 +8,13 @@ from typing import NamedTuple
 
 from .errors import SyntaxProblem, TemplateSyntaxError
 
-_COMMON_TOKENS = (
+_TOKEN = (
     r'(?P<space>\s+)|(?P<string>"(?:[^"\\\n]|\\.)*"|`[^`]*`)'
     r"|(?P<char>'(?:[^'\\\n]|\\.[^'\n]*)')"
     r"|(?P<variable>\$\w*)|(?P<field>\.[^\W\d]\w*)|(?P<punctuation>:=|[=|(),])"
-)
-_GO_TOKEN = (
-    rf"{_COMMON_TOKENS}|(?P<number>[+-]?(?:0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+"
+    r"|(?P<number>[+-]?(?:0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+"
     r"|(?:[0-9][0-9_]*(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?))|(?P<dot>\.)|(?P<word>[^\W\d]\w*)"
 )
-_LEGACY_TOKEN = rf"{_COMMON_TOKENS}|(?P<number>[+-]?\d+(?!\w))|(?P<dot>\.)|(?P<word>[+-]?\w+)"
 _ESCAPE = r"(?s)\\(?:([abfnrtv\\'\"])|x([0-9a-fA-F]{2})|([0-3][0-7]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|.)"
 _SIMPLE_ESCAPES = dict(zip("abfnrtv\\'\"", "\a\b\f\n\r\t\v\\'\"", strict=True))
 _SURROGATE_ESCAPE_BASE = 0xDC00  # Python represents the invalid byte N as this code point plus N
@@ -43,10 +40,9 @@ class ActionTokens(NamedTuple):
 class Lexer:
     """Reads a template once, from left to right. See ``parse`` for the arguments."""
 
-    def __init__(self, source: str, left_delimiter: str, right_delimiter: str, legacy_syntax: bool) -> None:
+    def __init__(self, source: str, left_delimiter: str, right_delimiter: str) -> None:
         self._source, self._left, self._right = source, left_delimiter, right_delimiter
-        self._legacy_syntax = legacy_syntax
-        self._token_pattern = re.compile(_LEGACY_TOKEN if legacy_syntax else _GO_TOKEN)
+        self._token_pattern = re.compile(_TOKEN)
         self._position = 0
         self._line = 1
 
@@ -54,11 +50,11 @@ class Lexer:
         """Yield text and actions. Drops comments, and the whitespace that ``{{-`` and ``-}}`` trim."""
         source, trims_after = self._source, False
         while True:
-            start = self._find_action()
-            text = source[self._position : start]
+            start = source.find(self._left, self._position)
+            text = source[self._position : None if start < 0 else start]
             if trims_after:
                 text = text.lstrip()
-            if start is None:
+            if start < 0:
                 if text:
                     yield text
                 return
@@ -76,13 +72,6 @@ class Lexer:
             else:
                 tokens, trims_after = self._scan_action()
                 yield ActionTokens(tokens, line, source[start : self._position])
-
-    def _find_action(self) -> int | None:
-        """Return the index of the next left delimiter, or None if only text remains."""
-        start = self._source.find(self._left, self._position)
-        if start < 0 or (self._legacy_syntax and self._source.find(self._right, start + len(self._left)) < 0):
-            return None
-        return start
 
     def _advance_to(self, position: int) -> None:
         """Move to the offset ``position`` in the source, and update the line number."""
@@ -127,13 +116,11 @@ class Lexer:
             self._advance_to(match.end())
 
 
-def decode_string(token: Token, legacy_syntax: bool) -> str:
+def decode_string(token: Token) -> str:
     """Return the value of a string literal. As in Go, ``\\xff`` and ``\\377`` are bytes, not code points."""
     content = token.text[1:-1]
     if token.text[0] == "`":
-        return content if legacy_syntax else content.replace("\r", "")
-    if legacy_syntax:
-        return re.sub(r"\\(.)", r"\1", content)
+        return content.replace("\r", "")
 
     def unescape(escape: re.Match[str]) -> str:
         code = _escaped_code(escape, token)
@@ -155,12 +142,10 @@ def decode_char(token: Token) -> int:
     return _escaped_code(escape, token)
 
 
-def decode_number(token: Token, legacy_syntax: bool) -> int | float:
-    """Return the value of a number literal. In Go's syntax, an integer with a leading zero is octal."""
+def decode_number(token: Token) -> int | float:
+    """Return the value of a number literal. An integer with a leading zero is octal."""
     digits = token.text.replace("_", "")
     try:
-        if legacy_syntax:
-            return int(digits)
         if re.fullmatch(r"[+-]?0[0-7]+", digits):
             return int(digits, 8)
         return int(digits, 0) if re.fullmatch(r"[+-]?(0[xXbBoO]\w+|[0-9]+)", digits) else float(digits)

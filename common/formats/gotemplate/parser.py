@@ -32,27 +32,16 @@ _CONSTANTS = {"true": True, "false": False, "nil": None}
 
 
 def parse(
-    source: str,
-    left_delimiter: str = "{{",
-    right_delimiter: str = "}}",
-    *,
-    max_depth: int = _DEFAULT_MAX_DEPTH,
-    legacy_syntax: bool = False,
+    source: str, left_delimiter: str = "{{", right_delimiter: str = "}}", *, max_depth: int = _DEFAULT_MAX_DEPTH
 ) -> Tree:
-    """Parse a template. Blocks and parentheses may each nest ``max_depth`` levels. Raises TemplateSyntaxError.
-
-    ``legacy_syntax`` is for templates that the server stores or reads from its configuration, which must keep their
-    meaning although they differ from Go in four ways: a backslash in a string only quotes the next character, numbers
-    are decimal integers, a word may start with a sign or a digit, and a left delimiter that is never closed is text.
-    """
-    lexer = Lexer(source, left_delimiter, right_delimiter, legacy_syntax)
-    return _Parser(lexer, max_depth, legacy_syntax).parse_tree()
+    """Parse a template. Blocks and parentheses may each nest ``max_depth`` levels. Raises TemplateSyntaxError."""
+    return _Parser(Lexer(source, left_delimiter, right_delimiter), max_depth).parse_tree()
 
 
 class _Parser:
-    def __init__(self, lexer: Lexer, max_depth: int, legacy_syntax: bool) -> None:
+    def __init__(self, lexer: Lexer, max_depth: int) -> None:
         self._items = iter(lexer)
-        self._max_depth, self._legacy_syntax = max_depth, legacy_syntax
+        self._max_depth = max_depth
         self._tokens: deque[Token] = deque()  # the rest of the current action
         self._line = 1
         self._block_depth = self._parenthesis_depth = 0
@@ -160,7 +149,7 @@ class _Parser:
         """
         if not self._tokens or self._tokens[0].kind != "string":
             raise self._error(SyntaxProblem.UNEXPECTED_TOKEN, "a template needs a name in quotes", self._peek())
-        return decode_string(self._tokens.popleft(), self._legacy_syntax)
+        return decode_string(self._tokens.popleft())
 
     # Pipelines
 
@@ -208,11 +197,11 @@ class _Parser:
         """
         match token.kind:
             case "string":
-                return Literal(decode_string(token, self._legacy_syntax), token.text)
+                return Literal(decode_string(token), token.text)
             case "char":
                 return Literal(decode_char(token), token.text)
             case "number":
-                return Literal(decode_number(token, self._legacy_syntax), token.text)
+                return Literal(decode_number(token), token.text)
             case "variable":
                 return Variable(token.text)
             case "dot":

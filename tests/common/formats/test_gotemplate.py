@@ -41,8 +41,7 @@ def test_errors_name_the_line_after_trimmed_text_comments_and_raw_strings():
         parse("a\n{{-\n`b\nc` }}{{/*\n*/ -}}\n{{ ) }}")
 
 
-@pytest.mark.parametrize("legacy_syntax", [False, True])
-def test_invalid_input_raises_only_syntax_errors(legacy_syntax):
+def test_invalid_input_raises_only_syntax_errors():
     fragments = ["{{", "}}", "{{ ", " }}", "{{- ", " -}}", " ", *"()|,=.$\"'`\\ä", ":=", "/*", "*/", "0x", "09", "1e",
                  "if ", "else", "end", "define ", "block ", "template ", '"a"', r"'\xff'", r"'\nn'",
                  r'"\ud800"']  # fmt: skip
@@ -51,7 +50,7 @@ def test_invalid_input_raises_only_syntax_errors(legacy_syntax):
     for _ in range(3000):
         source = "{{" + "".join(generator.choices(fragments, k=generator.randint(0, 6))) + "}}"
         try:
-            parse(source, legacy_syntax=legacy_syntax)
+            parse(source)
         except TemplateSyntaxError:
             continue
         parsed_count += 1

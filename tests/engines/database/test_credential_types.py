@@ -115,6 +115,7 @@ INVALID_CONFIGS = [
     ({"key_bits": "²"}, "must be a number"),
     ({"signature_bits": "1"}, "unsupported hash"),
     ({"common_name_template": "{{.Nobody}}"}, "unknown field .Nobody"),
+    ({"common_name_template": "{{random 020}}"}, "common_name_template: Vault reads this template differently"),
 ]
 
 

@@ -106,6 +106,16 @@ def test_a_pattern_with_lookaround_is_rejected():
         render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', INTERFACES)
 
 
-def test_unquoted_arguments_and_unknown_escapes_still_work():
-    template = r'{{ GetAllInterfaces | sort -size | include address "^10\.217" | limit 09 | attr name }}'
+def test_the_old_syntax_is_rejected_with_its_correction():
+    old = r'{{ GetAllInterfaces | sort -size | include address "^10\.217" | limit 010 | attr name }}'
+    corrected = '{{ GetAllInterfaces | sort "-size" | include address "^10.217" | limit 10 | attr name }}'
+    with pytest.raises(ValueError, match="differently") as error:
+        render(old, INTERFACES)
+    assert str(error.value).endswith(f"write {corrected}")
+    assert render(corrected, INTERFACES) == "lab"
+
+
+@pytest.mark.parametrize("pattern", [r'"^10\\.217"', r"`^10\.217`"])
+def test_what_both_syntaxes_read_alike_is_accepted(pattern):
+    template = f"{{{{ GetAllInterfaces | include address {pattern} | limit 07 | attr name -}}}}"
     assert render(template, INTERFACES) == "lab"
