@@ -168,7 +168,8 @@ class CelLogins(CelEngine, OidcLogins):
 
     async def _store_cel_role(self, req: Request, p: CelRole, role: dict[str, Any]) -> dict[str, Any]:
         """Validate the role's CEL program, store the role, and return it as response data."""
-        role["cel_program"] = await self.validate_program(role["cel_program"])
+        old = await self.cel_role(req.storage, p.name) or {}
+        role["cel_program"] = await self.validate_program(role["cel_program"], old.get("cel_program"))
         req.storage.put(CEL_ROLES + p.name, orjson.dumps(role))
         return {"name": p.name, **role}
 

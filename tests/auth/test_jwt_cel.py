@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from unittest.mock import patch
 
 import pytest
 from caveau.auth.jwt.cel import SCHEMA
@@ -68,16 +69,31 @@ async def test_regex_replace_follows_go(server):
             await login_with_cel(server, f"pb.Auth{{policies: [regex.replace(claims.sub, {arguments})]}}")
 
 
-async def test_regex_replace_accepts_the_patterns_and_escapes_of_earlier_releases(server):
+async def test_regex_replace_accepts_the_escapes_of_earlier_releases(server):
     calls = {
         r"'a', r'\t\n\\\.\101'": "\t\n\\\\.Ann",
         r"'" + "()" * 9 + r"(a)', r'\10\10'": "aann",
         r"'(a)', r'\10'": "a0nn",
-        r"'(n)(?!n)', r'-\1'": "an-n",
     }
     metadata = ", ".join(f"'{index}': regex.replace(claims.sub, {call})" for index, call in enumerate(calls))
     auth = await login_with_cel(server, f"pb.Auth{{metadata: {{{metadata}}}}}")
     assert [auth["metadata"][str(index)] for index in range(len(calls))] == list(calls.values())
+
+
+@pytest.mark.parametrize("pattern", ["'(n)(?!n)'", "pattern", "['(n),)', '(n)' + '(?!n)'][1]"])
+async def test_only_a_stored_program_may_have_a_pattern_that_re2_rejects(server, programs, pattern):
+    expression = rf"pb.Auth{{policies: [regex.replace(claims.sub, {pattern}, r'-\1')]}}"
+    program = {"variables": [{"name": "pattern", "expression": "r'(n)(?!n)'"}], "expression": expression}
+    with pytest.raises(InvalidRequest, match="no lookaround"):
+        await server.call("update", MOUNT + "cel/role/r", {"cel_program": program})
+    with patch.object(programs, "check"):  # as release 0.11.0 has stored it
+        await server.call("update", MOUNT + "cel/role/r", {"cel_program": program})
+    assert (await login_with_cel(server, "", cel_program=program))["policies"] == ("an-n", "default")
+
+
+async def test_a_pattern_may_depend_on_the_request(server):
+    expression = "pb.Auth{policies: claims.groups.map(g, regex.replace(regex.replace(g, g, 'x'), claims.sub, '(?!'))}"
+    assert (await login_with_cel(server, expression))["policies"] == ("default", "x")
 
 
 async def test_a_renewal_honours_the_ttls_of_the_program(server):

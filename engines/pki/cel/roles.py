@@ -82,7 +82,7 @@ class CelRoutes(CelEngine, IssuanceBase):
         Besides template, the ValidationOutput that it returns can set issuer_ref, key_type, key_bits, signature_bits,
         use_pss, no_store, generate_lease and warnings.
         """
-        checked = await self.validate_program(p.cel_program)
+        checked = await self.validate_program(p.cel_program, await self.cel_role(req.storage, p.name))
         req.storage.put(CEL_ROLES + p.name, orjson.dumps(checked))
         return {"name": p.name, "cel_program": checked}
 

@@ -57,9 +57,9 @@ class Evaluator:
         self._process_lock = threading.Lock()  # also held by the thread of a request that was cancelled
         self._process: subprocess.Popen[bytes] | None = None
 
-    async def check(self, program: Mapping[str, Any]) -> None:
-        """Raise InvalidRequest if ``program`` has an error."""
-        await self._run(program, {})
+    async def check(self, program: Mapping[str, Any], *, is_new: bool = True) -> None:
+        """Raise InvalidRequest if ``program`` has an error, or if it is new and has a pattern that RE2 rejects."""
+        await self._run(program, {"is_new": is_new})
 
     async def evaluate(
         self, program: Mapping[str, Any], now: float, inputs: Mapping[str, Any]

@@ -61,12 +61,15 @@ class CelEngine(Engine):
         await asyncio.to_thread(self.programs.close)
         await super().cleanup()
 
-    async def validate_program(self, program: Mapping[str, Any]) -> dict[str, Any]:
-        """Compile a ``cel_program`` parameter, and return its stored form. Raises InvalidRequest if it is invalid."""
+    async def validate_program(self, program: Mapping[str, Any], old: object = None) -> dict[str, Any]:
+        """Compile a ``cel_program`` parameter, and return its stored form. Raises InvalidRequest if it is invalid.
+
+        ``old`` is the role's stored program.
+        """
         if not program:
             raise InvalidRequest("missing required field 'cel_program'")
         stored = stored_program(program, {"now", *self.schema.names})
-        await self.programs.check(stored)
+        await self.programs.check(stored, is_new=stored != old)
         return stored
 
     async def cel_role(self, storage: ReadView, name: str) -> dict[str, Any] | None:

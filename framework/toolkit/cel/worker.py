@@ -14,7 +14,7 @@ import resource
 import select
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from functools import lru_cache
 from pathlib import Path
@@ -39,6 +39,11 @@ _STATUS = re.compile(r"^[A-Z_]+: (?:ERROR: )?| \[[A-Z_]+\]$")
 _PROBLEM = re.compile(r"<input>:\d+:\d+: (.*)")
 _CONDITIONAL = "no matching overload for '_?_:_' applied to '(bool, "
 """The message about ``CONDITION ? A : B`` with values of different types, which OpenBao allows."""
+_TOKEN = re.compile(
+    r"""(?s)//[^\n]*|[rR]("{3}|'{3}|"|').*?\1|("{3}|'{3}|"|')(?:\\.|.)*?\2|,"""
+    r"|(?P<open>(?P<call>\bregex\s*\.\s*replace\s*\()|[(\[{])|(?P<close>[)\]}])"
+)
+"""Comments, strings, commas and brackets."""
 _TYPES = {"string": 9, "bytes": 12, "int": 3, "uint": 4, "bool": 8}
 """Field type numbers in Protocol Buffers descriptors."""
 _ENUM, _MESSAGE = 14, 11
@@ -63,15 +68,16 @@ def main() -> None:
 def _run(task: Mapping[str, Any]) -> dict[str, Any]:
     """Evaluate the program of a task, or only check it if it has no ``inputs``."""
     schema, names = json.dumps(task["schema"]), tuple(task["names"])
-    source = task["expression"]
-    for name, text in reversed(task["variables"]):
-        source = f"cel.bind({name}, dyn({text}\n), {source}\n)"
+    source = _with_variables(task["expression"], task["variables"])
     try:
         if "inputs" not in task:
             declared = (*names, *(name for name, _ in task["variables"]))
-            for text in [*(text for _, text in task["variables"]), task["expression"]]:
+            parts = [*(text for _, text in task["variables"]), task["expression"]]
+            for text in parts:
                 _compile(schema, declared, text)  # first each part, for better messages
             _compile(schema, names, source)
+            for argument in (argument for text in parts if task["is_new"] for argument in _pattern_arguments(text)):
+                _check_pattern(_environment(schema, names), _with_variables(argument, task["variables"]))
             return {"value": None}
         inputs = {**_convert_input(task["inputs"]), "now": datetime.fromtimestamp(task["now"], UTC)}
         result = _compile(schema, names, source).eval(data=inputs)
@@ -86,6 +92,36 @@ def _run(task: Mapping[str, Any]) -> dict[str, Any]:
         fields = json_format.MessageToDict(value, preserving_proto_field_name=True, use_integers_for_enums=True)
         return {"message": value.DESCRIPTOR.name, "value": fields}
     return {"value": value if isinstance(value, str | bool) else None}
+
+
+def _with_variables(source: str, variables: list[list[str]]) -> str:
+    for name, text in reversed(variables):
+        source = f"cel.bind({name}, dyn({text}\n), {source}\n)"
+    return source
+
+
+def _pattern_arguments(text: str) -> Iterator[str]:
+    """Yield the second argument of each ``regex.replace`` in a valid expression. The library has no syntax tree."""
+    brackets: list[list[int]] = []  # for each open bracket of such a call, where its arguments start
+    for token in _TOKEN.finditer(text):
+        if token["open"]:
+            brackets.append([token.end()] if token["call"] else [])
+        elif token["close"]:
+            brackets.pop()
+        elif token[0] == "," and brackets and (starts := brackets[-1]):
+            starts.append(token.end())
+            if len(starts) == 3:
+                yield text[starts[1] : token.start()]
+
+
+def _check_pattern(environment: Any, source: str) -> None:
+    """Raise ValueError if ``source`` evaluates to a pattern that RE2 rejects, without depending on a request."""
+    result = environment.compile(source, disable_check=True).eval(data={})
+    if result.type() == cel.Type.STRING:
+        try:
+            _regex_module().Regex(result.plain_value())
+        except ValueError as error:
+            raise ValueError(f"the pattern {result.plain_value()[:64]!r} of regex.replace: {error}") from None
 
 
 def _convert_input(value: Any) -> Any:
@@ -220,7 +256,7 @@ def _regex_replace(text: str, pattern: str, replacement: str) -> str:
     try:
         regex = regex_module.Regex(pattern)
     except regex_module.RegexError:
-        # Stored roles may use Python's syntax, such as lookahead. This process's CPU limit bounds the backtracking.
+        # A role of 0.11.0 may use Python's syntax, such as lookahead. The CPU limit bounds the backtracking.
         if (legacy_pattern := regex_module.compile_legacy(pattern)) is None:
             raise
         return str(legacy_pattern.sub(replacement, text))
