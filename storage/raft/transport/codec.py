@@ -7,8 +7,7 @@ version may add fields and message types. Older nodes ignore them, so the cluste
 from __future__ import annotations
 
 from math import inf
-from types import UnionType
-from typing import Any, get_args, get_origin, get_type_hints
+from typing import Any, get_origin, get_type_hints
 
 import msgpack
 
@@ -45,7 +44,7 @@ class _WireFormat:
         return wire_map
 
     def from_map(self, wire_map: dict[str, Any]) -> Frame:
-        """Build the message, ignoring unknown keys. Raises MalformedMessage if a field is missing, or a field
+        """Build the message, ignoring unknown keys. Raises MalformedMessage if a field is missing, or
         has another type or a number that is out of range."""
         values: list[Any] = []
         for wire_name, expected_type, minimum in self._fields:

@@ -35,8 +35,7 @@ export async function logOut(reason = ""): Promise<boolean> {
  */
 export async function logOutOfApplications(except?: { token: string; namespace: string }): Promise<void> {
   const body = except ? { keep_own: true } : {};
-  // During a rolling upgrade, the active node may lack the route, and then denies it like any unknown path.
-  await nullIfDenied(apiRequest("POST", "identity/oidc/browser/logout", body, except ?? { token: "", namespace: "" }));
+  await apiRequest("POST", "identity/oidc/browser/logout", body, except ?? { token: "", namespace: "" });
 }
 
 /** Revoke a token if it is a service token that came from a login. Throws if such a token may still be valid. */

@@ -194,6 +194,20 @@ async def test_a_request_held_by_an_older_version_for_a_token_without_an_entity_
     await assert_not_counted(server, approver, accessor, "the request may be your own")
 
 
+async def test_an_approval_with_the_factor_names_of_an_earlier_release_counts(server, people):
+    asker, approver, token, accessor = await people.waiting()
+    await authorize(server, approver, accessor)
+    key = control_group._key(await server.tenant.tokens.lookup(server.tenant.store, token))
+
+    async def add_names(txn):
+        stored = jsontext.loads(await txn.get(key))
+        stored["approvals"][0]["factors"] = ["ops"]
+        txn.put(key, jsontext.dumps(stored))
+
+    await server.tenant.store.run(add_names)
+    assert await unwrap(server, token, asker)
+
+
 async def test_a_policy_can_let_requesters_approve_their_own_requests(server, people):
     requester = await people.token("ann")
     await people.group("managers", "ann")
