@@ -7,7 +7,7 @@ from typing import Any
 
 from ..cli import environment
 from ..cli.command import Arity, Command
-from ..cli.errors import CommandError
+from ..cli.errors import CommandError, require_unix
 from ..cli.flags import Flag, Flags
 from ..cli.invocation import Invocation
 from .config import AgentConfig
@@ -53,6 +53,7 @@ def _run(run: Invocation, name: str) -> int:
 
     Raises CommandError if the configuration is missing or invalid.
     """
+    require_unix()
     from ..server.config import ConfigError
     from .run import run as work
 

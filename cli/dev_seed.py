@@ -8,7 +8,6 @@ from typing import Any
 
 import yaml
 
-from ..framework.formats import yamltext
 from ..server.apply.documents import Loader, whitespace_advice
 from . import files, terminal
 from .errors import CommandError
@@ -21,7 +20,6 @@ def load_seed(path: str) -> Mapping[str, Mapping[str, Any]]:
         if text.lstrip().startswith("{"):
             secrets: Any = json.loads(text)
         else:
-            yamltext.check(text)
             secrets = Loader(text, path, terminal.warn).get_single_data()
         json.dumps(secrets)
     except (ValueError, yaml.YAMLError, RecursionError) as error:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import sys
+
+NEEDS_UNIX = "This command is not supported on Windows. Install Caveau in WSL (Windows Subsystem for Linux)."
+
 
 class CommandError(Exception):
     """The command failed. The caller prints the message, and exits with ``code``."""
@@ -17,3 +21,8 @@ class SetupError(Exception):
 
 class DryRunOutput(Exception):
     """Raised instead of sending a request in a dry run. The message is the curl command or policy to print."""
+
+
+def require_unix() -> None:
+    if sys.platform == "win32":
+        raise CommandError(NEEDS_UNIX, 1)

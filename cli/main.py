@@ -11,7 +11,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from .command import IS_CLIENT_FILE, Command, Group, find_command
+from .command import Command, Group, find_command
 from .flags import Flags, UsageError
 
 if TYPE_CHECKING:
@@ -37,14 +37,13 @@ def main(argv: list[str] | None = None) -> int:
         if not isinstance(e, BrokenPipeError):
             print(f"{e.filename or 'standard output'}: {e.strerror}", file=sys.stderr)
         return 1
-    except (AttributeError, ImportError) as e:
-        if sys.platform == "win32" and e.name in _UNIX_ONLY_NAMES:
-            print(
-                "This command is not supported on Windows. Install Caveau in WSL (Windows Subsystem for Linux).",
-                file=sys.stderr,
-            )
-            return 1
-        raise
+    except ModuleNotFoundError as e:
+        if sys.platform != "win32" or e.name not in _UNIX_ONLY_MODULES:
+            raise
+        from .errors import NEEDS_UNIX
+
+        print(NEEDS_UNIX, file=sys.stderr)
+        return 1
     except UsageError as e:
         print(e, file=sys.stderr)
         return 1
@@ -57,8 +56,7 @@ def main(argv: list[str] | None = None) -> int:
     return code
 
 
-_UNIX_ONLY_NAMES = {"SIGHUP", "fcntl", "grp", "pwd", "resource"}
-"""Modules and attributes that Windows lacks. Only the server and the agent need them."""
+_UNIX_ONLY_MODULES = {"fcntl", "grp", "pwd", "resource"}
 
 
 class EscapingWriter(io.TextIOWrapper):
@@ -172,8 +170,8 @@ def _run_command(command: Command, arguments: list[str], *, is_composed: bool) -
             raise CommandError(problem, 1)
         if format == "raw" and not command.raw and command.formats:
             raise CommandError("This command does not support the -format=raw option.", 1)
-        if IS_CLIENT_FILE and format == "yaml" and command.formats:
-            import yaml  # noqa: F401 - if it is missing, fail before a response such as new unseal keys is lost
+        if format == "yaml" and command.formats:
+            from . import yaml_text  # noqa: F401 - without PyYAML, fail before a response such as unseal keys is lost
         run = Invocation(values, rest, format, is_composed=is_composed)
         code = command.handler(run)
     except DryRunOutput as output:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from . import terminal
 from .command import Command
-from .errors import CommandError
+from .errors import CommandError, require_unix
 from .flags import Flag, Flags
 from .global_flags import IGNORED_HTTP_FLAGS
 from .invocation import Invocation
@@ -151,6 +151,7 @@ _FLAGS = (
 
 def server(run: Invocation) -> int:
     """Run a server until it exits, and return its exit code."""
+    require_unix()
     from ..server.process.signals import Signals
 
     gc.disable()  # until ``memory.tune_gc``, because nearly all objects created during startup are permanent

@@ -7,6 +7,7 @@ import re
 from typing import Any
 
 import yaml
+from yaml import CSafeDumper
 
 # Words and numbers that some YAML readers do not parse as strings.
 _AMBIGUOUS = re.compile(
@@ -18,20 +19,11 @@ _BINARY_TAG = "tag:yaml.org,2002:binary"
 _BINARY_LINE_LENGTH = 70  # as in Go's YAML library
 _UNLIMITED_WIDTH = 2**31 - 1
 _SURROGATE = re.compile(r"[\ud800-\udfff]")
-_SafeDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-"""Go's YAML library is a port of libyaml, which is also much faster than PyYAML's own emitter, but may be missing."""
 
 
-class _Dumper(_SafeDumper):  # type: ignore[misc]
+class _Dumper(CSafeDumper):  # Go's YAML library is also a port of libyaml
     def ignore_aliases(self, data: Any) -> bool:
         return True
-
-    def choose_scalar_style(self) -> Any:
-        """Leave a single line of base64 without quotes, as libyaml does. Only PyYAML's own emitter calls this."""
-        event: Any = self.event
-        if event.tag == _BINARY_TAG and not event.style:
-            return ""
-        return super().choose_scalar_style()
 
 
 def _represent_string(dumper: _Dumper, value: str) -> Any:

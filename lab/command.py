@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ..cli.command import Arity, Command
-from ..cli.errors import CommandError
+from ..cli.errors import CommandError, require_unix
 from ..cli.flags import Flag
 from ..cli.invocation import Invocation
 from .experiments.variants import VARIANTS
@@ -296,6 +296,7 @@ def _disk_and_netem(run: Invocation) -> tuple[Path, bool]:
 
 def _run_cancellable(work: Coroutine[Any, Any, None]) -> None:
     """Run a measurement until it finishes or a signal cancels it. Raises CommandError if it fails or is cancelled."""
+    require_unix()
 
     async def cancellable() -> None:
         task = asyncio.ensure_future(work)

@@ -153,11 +153,11 @@ def test_client_commands_run_on_windows(tmp_path: Path) -> None:
 from caveau.cli.main import main
 assert main(["login", "root"]) == main(["kv", "put", "secret/shop", "password=hunter2"]) == 0
 assert main(["kv", "get", "secret/shop"]) == main(["policy", "fmt", "{policy}"]) == 0
-assert main(["server", "-dev"]) == 1
+assert main(["server", "-dev"]) == main(["agent"]) == main(["sync"]) == 1
 """
     with caveau_server() as server:
         result = on_windows(tmp_path, code, VAULT_ADDR=server.address)
         assert not result.returncode, result.stderr
         assert "hunter2" in result.stdout
-        assert "in WSL" in result.stderr
+        assert result.stderr.count("in WSL") == 3
         assert "{\n" in policy.read_text()

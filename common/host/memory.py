@@ -58,7 +58,7 @@ async def limit_free_memory() -> None:
 
 def _pin_thresholds() -> None:
     """Pin glibc's thresholds, which disables their dynamic adjustment."""
-    with suppress(ImportError, AttributeError, OSError):  # a Python without ctypes, or another C library
+    with suppress(AttributeError, OSError):  # another C library
         import ctypes  # slow to import
 
         mallopt = ctypes.PyDLL(None).mallopt  # holds the GIL, so that two calls cannot overtake each other

@@ -34,10 +34,8 @@ def is_memory_locked() -> bool:
 def lock_memory() -> bool:
     """Lock all current and future memory, and return whether that has succeeded. Child processes do not inherit it."""
     global _is_locked
-    try:
-        import ctypes  # slow to import
-    except (ImportError, OSError):
-        return False
+    import ctypes  # slow to import
+
     # Under a finite limit, locking could succeed now, and a later allocation would then fail. With a soft limit of 0,
     # it succeeds only with CAP_IPC_LOCK, which exempts the process from the limit.
     soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_MEMLOCK)

@@ -14,7 +14,7 @@ from typing import NoReturn
 from ...agent.inheritance import check_environment
 from ...cli import terminal
 from ...cli.command import Arity, Command
-from ...cli.errors import CommandError
+from ...cli.errors import CommandError, require_unix
 from ...cli.flags import Flag
 from ...cli.invocation import Invocation
 from ...cli.machines.credentials import default_machine, joined_machines
@@ -32,8 +32,7 @@ _NOT_EXECUTABLE, _NOT_FOUND = 126, 127  # the exit codes of a shell
 
 
 def exec_program(run: Invocation) -> NoReturn:
-    if sys.platform == "win32":  # There, exec starts another process, and exits with 0.
-        raise CommandError("This command is not supported on Windows. Install Caveau in WSL.", 1)
+    require_unix()  # On Windows, exec starts another process, and exits with 0.
     flags, words = run.flags, program_words(run.args, _EXAMPLE)
     machine = flags.get_string("machine") if flags.is_set("machine") or not joined_machines() else default_machine()
     selection = Selection(flags, is_machine=bool(machine))

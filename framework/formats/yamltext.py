@@ -5,11 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import yaml
+from yaml import CSafeLoader
 
 from . import jsontext
 
-LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""The C loader takes a tenth of the time, but needs libyaml."""
 _MAX_LENGTH = 1 << 16
 _MAX_DEPTH = 100  # the parser recurses for each level
 _MAX_VALUES = 20_000
@@ -30,7 +29,7 @@ def loads(text: str) -> Any:
             pass
     try:
         check(text, _MAX_VALUES, first=True)
-        loader = LOADER(text)
+        loader = CSafeLoader(text)
         try:
             node = loader.get_node() if loader.check_node() else None
             if node is None:
@@ -45,7 +44,7 @@ def loads(text: str) -> Any:
         raise ValueError(f"{problem} in line {mark.line + 1}" if mark else str(problem)) from None
 
 
-def check(text: str, max_values: int = _MAX_ALIASED_VALUES, *, first: bool = False, loader: Any = LOADER) -> None:
+def check(text: str, max_values: int = _MAX_ALIASED_VALUES, *, first: bool = False, loader: Any = CSafeLoader) -> None:
     """Reject YAML that could crash the process or exhaust its memory, by raising yaml.YAMLError.
 
     That means deep nesting, or aliases that expand to more than ``max_values`` values. Call this before loading any

@@ -43,16 +43,22 @@ def _is_plain_number(text: str) -> bool:
     return (is_same and -(1 << 63) <= number < 1 << 64) or bool(_SCIENTIFIC_NOTATION.fullmatch(text))
 
 
-class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # it is missing in some builds
+class Loader(yaml.CSafeLoader):
     """A YAML loader that resolves only JSON's scalars: numbers, true, false and null. Other scalars stay strings.
 
     YAML 1.1 would also convert the password ``0123`` to 83, ``12:30`` to 750, and ``no`` to false. For the same
     reason, ``48151e62``, ``2412.1980`` and ``TRUE`` stay strings, with a warning about the file ``name``.
+    Raises ValueError or yaml.YAMLError for a misplaced no-break space, or a text that is unsafe to load.
     """
 
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  # declared so in the base class
 
     def __init__(self, text: str, name: str = "", warn: Callable[[str], None] = lambda warning: None) -> None:
+        yamltext.check(text)
+        for event in yaml.parse(text, yaml.CSafeLoader) if "\xa0" in text else ():
+            if isinstance(event, yaml.ScalarEvent) and not event.style and _MISPLACED_NO_BREAK_SPACE.match(event.value):
+                mark: Any = event.start_mark
+                raise ValueError(f"line {mark.line + 1} {_NO_BREAK_SPACE_ADVICE}, or quote the text")
         super().__init__(text)
         self._name, self._warn = name, warn
 
@@ -72,12 +78,6 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
         )
         return str(node.value)
 
-    def construct_text(self, node: yaml.ScalarNode) -> str:
-        text = str(self.construct_scalar(node))
-        if not node.style and _MISPLACED_NO_BREAK_SPACE.match(text):
-            self._warn(f"{self._name}:{node.start_mark.line + 1}: this line {_NO_BREAK_SPACE_ADVICE}")
-        return text
-
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         """Construct a mapping with string keys. Duplicate keys are rejected, unless they come from a merge (``<<``)."""
         self.flatten_mapping(node)
@@ -93,7 +93,6 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
 
 
 Loader.add_constructor(_AMBIGUOUS_TAG, Loader.construct_ambiguous)
-Loader.add_constructor("tag:yaml.org,2002:str", Loader.construct_text)
 for _kind, _form, _first in (
     ("int", "-?(0|[1-9][0-9]*)", "-0123456789"),
     ("float", r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?", "-0123456789"),
@@ -104,7 +103,7 @@ for _kind, _form, _first in (
     Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_kind}", re.compile(f"^(?:{_form})$"), list(_first))
 
 
-class Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[misc]  # as above
+class Dumper(yaml.CSafeDumper):
     """A YAML dumper that quotes strings which ``Loader`` or other parsers would convert, and inlines simple lists."""
 
     yaml_implicit_resolvers: dict[Any, Any] = {  # noqa: RUF012  # as above
@@ -190,14 +189,7 @@ def whitespace_advice(text: str, error: Exception) -> str:
     return ""
 
 
-def _reject_no_break_space(node: yaml.Node) -> None:
-    """Raise ValueError if a no-break space is part of a path, or has turned an object's fields into a string."""
-    if isinstance(node, yaml.ScalarNode) and not node.style and _MISPLACED_NO_BREAK_SPACE.match(node.value):
-        raise ValueError(f"line {node.start_mark.line + 1} {_NO_BREAK_SPACE_ADVICE}")
-
-
 def _parse_yaml(name: str, text: str, warn: Callable[[str], None]) -> Iterator[DocumentItem]:
-    yamltext.check(text)
     loader = Loader(text, name, warn)
     try:
         while loader.check_node():
@@ -205,12 +197,9 @@ def _parse_yaml(name: str, text: str, warn: Callable[[str], None]) -> Iterator[D
             if isinstance(document, yaml.ScalarNode) and not document.value:
                 continue  # nothing but comments
             if not isinstance(document, yaml.MappingNode):
-                _reject_no_break_space(document)
                 raise ValueError("the document must be a mapping from API paths to the fields of each object")
             loader.flatten_mapping(document)
             for key, node in document.value:
-                _reject_no_break_space(key)
-                _reject_no_break_space(node)
                 value = loader.construct_object(node, deep=True)
                 json.dumps(value)  # raises TypeError for what no request can contain, such as !!binary
                 yield DocumentItem(str(key.value), value, key.start_mark.line + 1)

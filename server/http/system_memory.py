@@ -41,7 +41,7 @@ def _memory_limits() -> Iterator[int]:
 
 def available_cpus() -> float:
     """Return the number of usable CPUs, taking a container's quota into account (Linux, cgroups v2)."""
-    count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    count = os.process_cpu_count() or 1
     try:
         quota, period = _CGROUP_CPU_QUOTA.read_text().split()
         return min(count, int(quota) / int(period))

@@ -87,8 +87,6 @@ def main() -> None:
     for number, url in enumerate(urls, 1):
         try:
             results = _send(url, message)
-        except ImportError:
-            results = ["the package apprise is not installed"]
         except Exception as error:  # one broken service must not keep the message from the others
             results = [f"Apprise failed with {type(error).__name__}"]
         errors += [f"URL {number}: {result}" for result in results if result]

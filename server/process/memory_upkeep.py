@@ -42,7 +42,7 @@ class MemoryUpkeep:
         """Tune garbage collection, trim the caches, and return free memory to the system."""
         memory.tune_gc(self._core.namespaces)
         drop_idle_entries(self._core.clock.monotonic())
-        with suppress(ImportError, OSError):  # a Python without ctypes, no /proc, or no free file descriptor
+        with suppress(OSError):  # no /proc, or no free file descriptor
             from ...common.host.heap import HeapTrimmer  # slow to import
 
             self._trimmer = self._trimmer or HeapTrimmer()

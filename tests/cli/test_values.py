@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
 from typing import Any
 
 import pytest
@@ -92,12 +90,6 @@ def test_yaml_quotes_what_could_be_read_as_something_else(value: str, text: str)
 
 def test_yaml_replaces_a_lone_surrogate() -> None:
     assert values.to_yaml(values.loads(r'{"k\udc80": "a\ud800é"}')) == "k\ufffd: a\ufffdé\n"
-
-
-def test_yaml_is_the_same_without_libyaml() -> None:
-    value = {"binary": b"\xff", "lines": "a\nb\n", "list": ["1", 1, None], "long": "word " * 99 + "end"}
-    code = f"import yaml; del yaml.CSafeDumper; from caveau.cli import values; print(values.to_yaml({value!r}), end='')"
-    assert subprocess.check_output([sys.executable, "-c", code], text=True) == values.to_yaml(value)
 
 
 def test_yaml_orders_numbers_in_keys() -> None:

@@ -36,10 +36,7 @@ def directory_trial(settings: DirectorySettings, bind_name: str, password: str, 
     """
 
     async def attempt() -> None:
-        try:
-            await asyncio.to_thread(import_module, "ldap3")  # optional, and slow to import
-        except ImportError:
-            raise Unavailable("the Python package ldap3 is not installed") from None
+        await asyncio.to_thread(import_module, "ldap3")  # slow to import
         from .connection import DirectoryConnection, DirectoryError
 
         def use(connection: DirectoryConnection) -> None:

@@ -11,6 +11,7 @@ import re
 import sys
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
+from compression import zstd
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
@@ -20,20 +21,14 @@ import orjson
 
 from .access import Access, parse
 
-_DECOMPRESSORS: Final[dict[bytes, Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open}
+_DECOMPRESSORS: Final[dict[bytes, Any]] = {
+    b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ\0": lzma.open, b"\x28\xb5\x2f\xfd": zstd.open,
+}  # fmt: skip
 _UNSUPPORTED_FORMATS: Final = {
     b"\xff\xfe": "is UTF-16 text: convert it with `iconv -f UTF-16 -t UTF-8`",
     b"\xfe\xff": "is UTF-16 text: convert it with `iconv -f UTF-16 -t UTF-8`",
 }
-_ZSTD_MAGIC: Final = b"\x28\xb5\x2f\xfd"
-_READ_ERRORS: tuple[type[Exception], ...] = (EOFError, OSError, lzma.LZMAError, zlib.error)
-try:
-    from compression import zstd
-except ImportError:  # Python was built without libzstd, which must not prevent the server from starting.
-    _UNSUPPORTED_FORMATS[_ZSTD_MAGIC] = "is compressed with zstd: use `zstdcat FILE | caveau audit report -`"
-else:
-    _DECOMPRESSORS[_ZSTD_MAGIC] = zstd.open
-    _READ_ERRORS += (zstd.ZstdError,)
+_READ_ERRORS: Final = (EOFError, OSError, lzma.LZMAError, zlib.error, zstd.ZstdError)
 _PARSE_ERRORS: Final = (KeyError, TypeError, AttributeError, ValueError, OverflowError)
 _MAX_LINE_BYTES: Final = 64 << 20  # requests are limited to half of this
 _MAX_REPORTED_LINES: Final = 5

@@ -28,7 +28,7 @@ LIBRARY_USERS = {
     "orjson": "framework.formats.jsontext common.logs.logs storage.snapshot_file",
     "re2": "common.formats.regex",
     "segno": "cli.terminal",
-    "yaml": "agent.template.yaml_loader cli.main cli.yaml_text framework.formats.yamltext",
+    "yaml": "agent.template.yaml_loader cli.yaml_text framework.formats.yamltext",
 }
 # The client file rejects the arguments that lead to these functions.
 UNREACHABLE = {("caveau.cli.commands.operator_verify", name) for name in ("_read_entries", "_verify_path")}

@@ -58,8 +58,3 @@ asyncio.run(main())
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc is tuned")
 def test_a_thread_does_not_keep_the_memory_of_a_log_segment():
     assert int(subprocess.check_output([sys.executable, "-c", READ_A_SEGMENT])) < 7 << 20
-
-
-def test_limiting_memory_does_not_fail_in_a_python_without_ctypes():
-    result = subprocess.run([sys.executable, "-c", "import sys; sys.modules['_ctypes'] = None" + READ_A_SEGMENT])
-    assert result.returncode == 0

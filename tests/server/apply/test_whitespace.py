@@ -10,17 +10,17 @@ def test_a_tab_is_named():
         list(parse("a.yaml", "secret/a:\n\tb: 1\n"))
 
 
-@pytest.mark.parametrize("fields", ["\xa0\xa0b: 1", "  b:\xa01", "  b:\xa01\n  c: 2", "\xa0 b: 1\n  c: 2"])
+@pytest.mark.parametrize(
+    "fields", ["\xa0\xa0b: 1", "  \xa0b: 1", "  b:\xa01", "  b:\xa01\n  c: 2", "\xa0 b: 1\n  c: 2"]
+)
 def test_a_no_break_space_is_named(fields):
     with pytest.raises(ConfigFilesError, match="ine 2 has a no-break space"):
         list(parse("a.yaml", f"secret/a:\n{fields}\n"))
 
 
-def test_a_no_break_space_in_a_valid_object_is_kept():
-    warnings = []
-    (item,) = parse("a.yaml", "secret/a:\n  \xa0b: 1\xa0kg\n  c: '\xa0'", warnings.append)
-    assert item.value == {"\xa0b": "1\xa0kg", "c": "\xa0"}
-    assert [warning.split()[0] for warning in warnings] == ["a.yaml:2:"]
+def test_a_no_break_space_in_quotes_or_between_words_is_kept():
+    (item,) = parse("a.yaml", "secret/a:\n  '\xa0b': 1\xa0kg\n  c: '\xa0'\n  d: |\n    \xa0e")
+    assert item.value == {"\xa0b": "1\xa0kg", "c": "\xa0", "d": "\xa0e"}
 
 
 @pytest.mark.parametrize("line", ["identity/group/name/family\xa0: {}", "identity/group/name/family: \xa0\n  a: 1"])

@@ -12,5 +12,5 @@ def test_the_cpu_count_honours_the_cgroup_quota(quota, expected, tmp_path, monke
     if quota is not None:
         file.write_text(quota)
     monkeypatch.setattr(machine, "_CGROUP_CPU_QUOTA", file)
-    monkeypatch.setattr("os.sched_getaffinity", lambda _: {0, 1, 2, 3})
+    monkeypatch.setattr("os.process_cpu_count", lambda: 4)
     assert machine.available_cpus() == expected
