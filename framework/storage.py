@@ -18,6 +18,10 @@ class ReadView(Protocol):
     async def get(self, key: str) -> bytes | None:
         """Return the value at ``key``, or None."""
 
+    async def get_each(self, prefix: str, names: Sequence[str]) -> Sequence[bytes | None]:
+        """Like ``get`` for each name in a folder. A view that wraps another passes them on together."""
+        return [await self.get(prefix + name) for name in names]
+
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix`` (empty, or ending in ``/``) that sort after ``after``. A ``limit`` of 0 means
         all.

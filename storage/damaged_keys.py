@@ -7,9 +7,9 @@ therefore reveal the damage: either they are out of order, or one of them decryp
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from itertools import pairwise
-from os.path import commonprefix
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import compress, count
+from operator import ne
 
 from ..framework.toolkit.intact_reads import Decrypt, decrypt_intact
 from .barrier import Barrier
@@ -22,29 +22,34 @@ async def find_hidden_entry(barrier: Barrier, neighbors: Iterable[str], prefix: 
 
     With ``exact``, the real key must equal ``prefix``.
     """
-    wanted = prefix.encode()
     for neighbor in neighbors:
-        stored = neighbor.encode()
-        if len(stored) < len(wanted) or (exact and len(stored) != len(wanted)):
-            continue
-        if (int.from_bytes(stored[: len(wanted)]) ^ int.from_bytes(wanted)).bit_count() == 1:
+        if original := _if_one_bit_off(prefix, neighbor, exact=exact):
             entry = await barrier.physical.get(neighbor)
-            if entry is not None and _decrypts(barrier.decrypt, wanted + stored[len(wanted) :], entry):
+            if entry is not None and _decrypts(barrier.decrypt, original, entry):
                 return neighbor
     return ""
 
 
-def folder_edges(keys: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """Yield each folder that begins or ends among sorted ``keys``, with the adjacent key outside it.
+def _if_one_bit_off(prefix: str, key: str, *, exact: bool = False) -> bytes:
+    """Return ``key`` with ``prefix`` in place of its start if the two differ in one bit, and otherwise nothing."""
+    wanted, stored = prefix.encode(), key.encode()
+    if len(stored) < len(wanted) or (exact and len(stored) != len(wanted)):
+        return b""
+    is_close = (int.from_bytes(stored[: len(wanted)]) ^ int.from_bytes(wanted)).bit_count() == 1
+    return wanted + stored[len(wanted) :] if is_close else b""
 
-    Of nested folders with the same such key, only the outermost is yielded, because the keys differ in its name.
-    """
-    for pair in pairwise(keys):
-        if pair[0].rpartition("/")[0] != pair[1].rpartition("/")[0]:
-            shared = len(commonprefix(pair))  # noqa: RUF071 - by characters
-            for own, neighbor in (pair, pair[::-1]):
-                if (end := own.find("/", shared)) >= 0:
-                    yield own[: end + 1], neighbor
+
+def suspects_at_folder_edges(keys: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield each folder of the sorted ``keys`` together with an adjacent key that may belong into it."""
+    parents = [key.rpartition("/")[0] for key in keys]
+    for index in compress(count(), map(ne, parents, parents[1:], strict=False)):
+        pair = keys[index], keys[index + 1]
+        for own, neighbor in (pair, pair[::-1]):
+            end = own.find("/") + 1
+            while end and neighbor.startswith(own[:end]):  # The keys differ in the name of the outermost other folder.
+                end = own.find("/", end) + 1
+            if end and _if_one_bit_off(own[:end], neighbor):
+                yield own[:end], neighbor
 
 
 def original_key(decrypt: Decrypt, key: bytes, entry: bytes) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from ..framework.storage import View
@@ -26,6 +26,9 @@ class PrefixView:
 
     def get(self, key: str) -> Coroutine[Any, Any, bytes | None]:
         return self._view.get(self._prefix + key)
+
+    def get_each(self, prefix: str, names: Sequence[str]) -> Coroutine[Any, Any, Sequence[bytes | None]]:
+        return self._view.get_each(self._prefix + prefix, names)
 
     def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Coroutine[Any, Any, Names]:
         return self._view.list(self._prefix + prefix, after, limit)

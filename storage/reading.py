@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Protocol
 from ..common.errors import CorruptEntry, DamagedEntry, DamagedFile, NeedsLeader, ReadOnlyStorage
 from ..framework.concurrency.cooperative_yield import LoopIterationBudget
 from ..framework.metrics import Metrics
-from ..framework.storage import Batch, Physical, ReadsAhead
+from ..framework.storage import Batch, Physical, ReadsAhead, ReadView
 from .barrier import Barrier
 from .cache import MISSING, Cache, Watch
-from .damaged_keys import find_hidden_entry, folder_edges
+from .damaged_keys import find_hidden_entry, suspects_at_folder_edges
 from .data_file import HasDataFile
 from .health import health_of
 from .listing import changes_under, key_range, merge_changes
@@ -27,7 +27,7 @@ from .walk import key_batches, list_keys
 if TYPE_CHECKING:
     from .transaction import Transaction
 
-_NAMES_PER_CHECK = 100
+_NAMES_PER_CHECK = 500
 
 
 class Cipher(Protocol):
@@ -40,7 +40,7 @@ class Cipher(Protocol):
     def decrypt(self, key: str, ciphertext: bytes) -> bytes: ...
 
 
-class DurableView:
+class DurableView(ReadView):
     """The view for read-only requests. It shows only durable data."""
 
     def __init__(self, physical: Physical, cipher: Cipher, cache_bytes: int, metrics: Metrics) -> None:
@@ -231,7 +231,7 @@ class DurableView:
         for start in range(0, len(names), _NAMES_PER_CHECK):
             if self._turn.is_exhausted():
                 await asyncio.sleep(0)
-            for folder, neighbor in folder_edges(names[start : start + _NAMES_PER_CHECK + 1]):
+            for folder, neighbor in suspects_at_folder_edges(names[start : start + _NAMES_PER_CHECK + 1]):
                 await self._check_neighbors(prefix + folder, [prefix + neighbor], exact=False)
         for name in names[-1:]:
             await self._check_position(prefix, f"{prefix}{name}\0", exact=False)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from typing import Any
 
 from ..framework.storage import ReadView, View
@@ -27,6 +27,10 @@ class RestrictedView:
 
     def get(self, key: str) -> Coroutine[Any, Any, bytes | None]:
         return self._parent.get(_check(key, self._readable))
+
+    def get_each(self, prefix: str, names: Sequence[str]) -> Coroutine[Any, Any, Sequence[bytes | None]]:
+        assert prefix.endswith("/")  # or a name could extend a single key that is allowed
+        return self._parent.get_each(_check(prefix, self._readable), names)
 
     def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Coroutine[Any, Any, _Names]:
         return self._parent.list(_check(prefix, self._readable), after, limit)

@@ -41,8 +41,10 @@ _GET_OR_LENGTH = (  # the length instead of a long value
 )
 _RANGE = "SELECT CASE WHEN k >= ? AND k < ? THEN k END FROM kv WHERE k >= ? ORDER BY k"  # NULL outside the range
 _KEYS = "SELECT k FROM kv WHERE k >= ? AND k < ? AND (? OR typeof(k) = 'text') ORDER BY k LIMIT ?"
-_BEFORE = "SELECT k FROM kv WHERE k < ? ORDER BY k DESC LIMIT 2"
-_FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
+_AROUND = (  # One statement, because each takes and releases a lock on the file.
+    "SELECT k, 0 FROM (SELECT k FROM kv WHERE k < ?1 ORDER BY k DESC LIMIT 2)"
+    " UNION ALL SELECT k, 1 FROM (SELECT k FROM kv WHERE k >= ?1 ORDER BY k LIMIT 2)"
+)
 _OUT_OF_ORDER = "its keys are out of order"
 _MAX_KEY = b""  # SQLite sorts every blob after every text
 _NAMES_PER_YIELD = 500  # names listed before yielding to other tasks
@@ -132,10 +134,10 @@ class Table:
         position are out of order, because a search may then miss an entry.
         """
         try:
-            before = [stored for (stored,) in self.reader.execute(_BEFORE, (key,))]
-            after = [stored for (stored,) in self.reader.execute(_FROM, (key,))]
+            rows = self.reader.execute(_AROUND, (key,)).fetchall()
         except sqlite3.Error as error:
             raise sqlite_store_error(self.path, error) from error
+        before, after = ([stored for stored, side in rows if side == wanted] for wanted in (0, 1))
         self._check_order([*reversed(before), key, *after])
         return before[:1] + after[:1]
 

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
 from ..common.errors import DamagedEntry, InvalidRequest
+from ..framework.storage import ReadView
 from .cache import MISSING, Cache
 from .conflict_queue import REVOCATION, ConflictQueue
 from .history import History, ListingWindow
@@ -14,7 +15,7 @@ from .pending_commit import PendingCommit, PendingKey
 from .restricted import unrestricted
 
 if TYPE_CHECKING:
-    from ..framework.storage import ReadView, View
+    from ..framework.storage import View
 
 
 Names = list[str]  # the class below has a method named list
@@ -100,6 +101,8 @@ class Transaction:
                 seen: bytes | None = value
                 return seen
             store._extend(self)
+
+    get_each = ReadView.get_each
 
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Names:
         """List the children of ``prefix``, and add the range to the read set. Raises Conflict if earlier reads are

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
+from itertools import batched
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
@@ -13,6 +14,8 @@ from ..storage import ReadView, View
 from ..stored_record import StoredRecord
 
 R = TypeVar("R", bound=StoredRecord)
+
+_RECORDS_PER_STEP = 50
 
 
 class Folder(Generic[R]):
@@ -38,10 +41,11 @@ class Folder(Generic[R]):
     async def items(self, view: ReadView) -> AsyncIterator[tuple[str, R]]:
         """Yield all records with their names, sorted by name."""
         slices = CooperativeYield()
-        for name in await self.names(view):
+        for names in batched(await self.names(view), _RECORDS_PER_STEP, strict=False):
             await slices.maybe_yield()
-            if (record := await self.get(view, name)) is not None:
-                yield name, record
+            for name, raw in zip(names, await view.get_each(self.path, names), strict=True):
+                if (record := self.builtin.get(name) if raw is None else self.decode(name, raw)) is not None:
+                    yield name, record
 
     def put(self, view: View, name: str, record: R, *, new: bool = False) -> None:
         """Store a record. See ``View.put`` for ``new``."""

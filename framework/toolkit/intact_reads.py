@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import cast
 
 from ...common.errors import CorruptEntry, DamagedEntry, ReadOnlyStorage
@@ -52,6 +52,12 @@ class IntactView:
         except DamagedEntry:
             self.skipped.add(key)
             return None
+
+    async def get_each(self, prefix: str, names: Sequence[str]) -> Sequence[bytes | None]:
+        try:
+            return await self._view.get_each(prefix, names)
+        except DamagedEntry:
+            return [await self.get(prefix + name) for name in names]
 
     async def list_tree(self, prefix: str) -> list[str]:
         return await cast("View", self._view).list_tree(prefix)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
@@ -323,7 +324,7 @@ class Formatter:
         if response.body is not None:
             raw = {
                 "http_content_type": self._hash(response.content_type),
-                "http_raw_body": self._hash(response.body.decode("utf-8", "backslashreplace")),
+                "http_raw_body": self._hash(_body_text(response.body)),
                 "http_status_code": response.status or 200,
             }
             fields.append(b'"data":' + (self._bounded(raw, dumps_lossy) if record.is_anonymous else dumps_lossy(raw)))
@@ -463,3 +464,11 @@ def _client_json(address: str, peer: object) -> bytes:
     """
     address_json = b',"remote_address":' + dumps_lossy(_cut(address)) if address else b""
     return address_json + b',"remote_port":%d' % peer[1] if isinstance(peer, tuple) else address_json
+
+
+def _body_text(body: bytes) -> str:
+    """Return a raw response as text, or in base64 if it is binary, such as a CRL."""
+    try:
+        return body.decode()
+    except UnicodeDecodeError:
+        return b64encode(body).decode()

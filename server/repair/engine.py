@@ -23,7 +23,7 @@ from typing import Protocol
 
 from ...common.errors import DamagedEntry, DamagedFile
 from ...framework.repair import RepairResult, Risk
-from ...framework.storage import View
+from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import Decrypt, decrypt_intact, is_stored
 from ...storage.damaged_keys import original_key
 from ..access.leases.lease import LOCKDOWN_TIME_KEY
@@ -52,7 +52,7 @@ class Ciphertexts(Protocol):
     def list(self, prefix: str, after: str, limit: int) -> Awaitable[list[str]]: ...
 
 
-class UncachedView:
+class UncachedView(ReadView):
     """Decrypts what it reads, without a cache and without reporting damage. Raises DamagedEntry."""
 
     def __init__(self, stored: Ciphertexts, decrypt: Decrypt) -> None:

@@ -45,7 +45,7 @@ _SENTENCES = {
 }
 
 
-class DecryptedView:
+class DecryptedView(ReadView):
     """A view in which an entry that does not decrypt is absent. Damage must not prevent a restore."""
 
     def __init__(self, physical: Physical, barrier: Barrier) -> None:

@@ -156,10 +156,11 @@ class BaseStore(ABC):
 
     async def database_identity(self) -> Sequence[object]:
         """Return values that differ after a dump was loaded elsewhere, but not after a restart or a failover."""
-        ((*identity, may_read_control_file),) = await self._read(_IDENTITY_QUERY, self._database.name)
-        if may_read_control_file:  # Two new clusters can assign the same OIDs.
-            identity += (await self._read("SELECT system_identifier FROM pg_control_system()"))[0]
-        return identity
+        database, table, may_read_control_file = (await self._read(_IDENTITY_QUERY, self._database.name))[0]
+        if not may_read_control_file:
+            return database, table
+        # Two new clusters can assign the same OIDs.
+        return database, table, (await self._read("SELECT system_identifier FROM pg_control_system()"))[0][0]
 
     async def _read(self, statement: str, *values: object) -> Sequence[Any]:
         """Run a query on a pooled connection and return its rows, retrying if the connection is broken. Raises

@@ -67,13 +67,15 @@ CachedProfile = tuple[Profile, list[tuple[str, bytes | None]], Watch]
 watches is empty if the entries were read in a transaction."""
 
 
-class _RecordingView:
+class _RecordingView(ReadView):
     """A view that records every entry that is read through it."""
 
     def __init__(self, view: ReadView) -> None:
         self.entries: list[tuple[str, bytes | None]] = []
         self._view = view
-        self.list = view.list
+
+    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
+        return await self._view.list(prefix, after, limit)
 
     async def get(self, key: str) -> bytes | None:
         """Read ``key`` from the wrapped view, and append the key and its value (None if missing) to ``entries``."""
