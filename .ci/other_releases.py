@@ -25,7 +25,7 @@ TESTS = [
     "tests/server/events",
     "tests/server/telemetry",
     "tests/server/snapshots/test_schedule.py",
-    "tests/storage/test_sqlite.py",
+    "tests/storage/sqlite/test_store.py",
     "tests/storage/raft/consensus/test_raft.py",
     "tests/storage/raft/test_cluster.py",
     "tests/storage/raft/transport/test_codec.py",

@@ -6,7 +6,7 @@ import re
 import signal
 from typing import TYPE_CHECKING
 
-from ..cli.client_settings import DEFAULT_TIMEOUT_SECONDS
+from ..cli.http.settings import DEFAULT_TIMEOUT_SECONDS
 from ..common.formats.hcl import Value
 from ..common.records import record_class
 from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from ..cli import terminal, token_store
-from ..cli.client import ClientError
 from ..cli.errors import CommandError
+from ..cli.http.client import ClientError
 from ..cli.invocation import Invocation
 from .config import TemplatesConfig
 from .held_secret import SecretNotFound

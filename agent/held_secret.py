@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import parse_qs
 
-from ..cli.client import APIError, Client, ClientError
+from ..cli.http.client import APIError, Client, ClientError
 from .kv_versions import Version
 from .lifetimes import NOT_EXTENDED, RenewalPlan, is_temporary, log_given_up, plan_renewal, plan_reread
 

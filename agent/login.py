@@ -8,7 +8,7 @@ from json import dumps
 from math import inf
 from threading import Event
 
-from ..cli.client import APIError, Client, ClientError
+from ..cli.http.client import APIError, Client, ClientError
 from ..common.backoff import Backoff
 from ..common.logs.logs import values
 from .config import AutoAuthConfig

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
-from ..cli.client import APIError, Client
+from ..cli.http.client import APIError, Client
 from ..framework.wire import parse_bool
 from .certificates import IssuedCertificate, PemBundle, certificate_from_response, is_signed_by, to_pem
 from .config import TemplatesConfig

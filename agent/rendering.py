@@ -9,7 +9,7 @@ from pathlib import Path
 from threading import Event, Thread
 from typing import Any, NamedTuple, Protocol
 
-from ..cli.client import APIError, Client, ClientError
+from ..cli.http.client import APIError, Client, ClientError
 from ..common.backoff import Backoff
 from ..common.formats.globs import matches
 from ..common.logs.logs import values

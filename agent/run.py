@@ -12,10 +12,10 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 from typing import TYPE_CHECKING, Protocol
 
-from ..cli.client import Client
-from ..cli.client_settings import Settings
-from ..cli.reverse_proxy import proxy_headers
-from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
+from ..cli.http.client import Client
+from ..cli.http.reverse_proxy import proxy_headers
+from ..cli.http.settings import Settings
+from ..cli.http.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
 from ..common.host import memory
 from ..common.host.systemd import notify_systemd
 from ..common.logs import logs

@@ -8,7 +8,7 @@ import os
 from base64 import b64decode, b64encode
 from pathlib import Path
 
-from ..cli.client import Client
+from ..cli.http.client import Client
 from ..common import durations
 from ..common.host.files import write_private
 from ..common.logs.logs import values

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ..cli.client import APIError, Client, ClientError
+from ..cli.http.client import APIError, Client, ClientError
 from ..common.host.paths import exists
 from ..common.logs.logs import values
 from ..server.config import ConfigError

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from ..cli.client import APIError, Client, ClientError
+from ..cli.http.client import APIError, Client, ClientError
 from .lifetimes import PERMISSION_DENIED_MESSAGE
 
 INVALID_TOKEN_STATUSES = frozenset({400, 403, 404})

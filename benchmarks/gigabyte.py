@@ -32,7 +32,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from caveau.storage.large_files import remove_gradually
+from caveau.storage.sqlite_file.large_files import remove_gradually
 
 if __package__:
     from .nodes import Cluster, MemorySampler, new_node, wait_until

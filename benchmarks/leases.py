@@ -29,7 +29,7 @@ from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from machine import describe_machine
 from servers import CAVEAU, Server
 

@@ -29,9 +29,9 @@ from beside import LoadClient
 from caveau.framework.batches import in_batches
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
+from caveau.storage.physical.walk import key_batches
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.storage.sqlite import SqliteStore
-from caveau.storage.walk import key_batches
+from caveau.storage.sqlite.store import SqliteStore
 from large_secrets import memory
 from servers import CAVEAU, OPENBAO, Product, Server, enable_kv_v2
 

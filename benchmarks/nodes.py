@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-from caveau.storage.large_files import IncrementalSyncFile
+from caveau.storage.sqlite_file.large_files import IncrementalSyncFile
 
 if __package__:
     from .prober import secret_name

@@ -22,7 +22,7 @@ from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from servers import CAVEAU, Server, audited
 
 _FEW_TOKENS, _TOKENS_PER_TXN = 10, 500

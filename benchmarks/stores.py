@@ -27,9 +27,9 @@ from caveau.common.host.optional_packages import MissingExtra
 from caveau.framework.storage import Batch, Physical
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore
-from caveau.storage.sqlite import SqliteStore
-from caveau.storage.store import Store
-from caveau.storage.transaction import Transaction
+from caveau.storage.sqlite.store import SqliteStore
+from caveau.storage.transactions.store import Store
+from caveau.storage.transactions.transaction import Transaction
 from caveau.tests.support.postgresql import cluster
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
-from .client import APIError, ClientError
 from .command import Group, Lazy, available_children
+from .http.client import APIError, ClientError
 
 if TYPE_CHECKING:
     from .invocation import Invocation

@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import Any, Literal
 
 from ..common.text import printable
-from .client import APIError, Client, ClientError, response_data
 from .errors import CommandError
+from .http.client import APIError, Client, ClientError, response_data
 
 Kind = Literal["entity", "group"]
 

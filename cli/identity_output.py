@@ -9,8 +9,8 @@ from urllib.parse import quote, urlsplit
 
 from ..common.text import printable
 from . import terminal
-from .client import Client, ClientError
 from .errors import CommandError
+from .http.client import Client, ClientError
 from .invocation import Invocation
 
 INVITATION_PAGE = "/ui/#/invitation/"

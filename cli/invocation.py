@@ -14,7 +14,7 @@ from .errors import CommandError
 from .flags import Flags
 
 if TYPE_CHECKING:
-    from .client import Client
+    from .http.client import Client
 
 
 class Invocation:
@@ -35,8 +35,8 @@ class Invocation:
     @property
     def client(self) -> Client:
         """The client, created on first use. Raises SetupError if the settings are invalid."""
-        from .client import Client  # imported lazily for commands that need no server
-        from .client_settings import Settings
+        from .http.client import Client  # imported lazily for commands that need no server
+        from .http.settings import Settings
 
         if self._client is None:
             self._client = Client(Settings.from_flags(self.flags)._replace(is_composed=self._is_composed))
@@ -134,7 +134,7 @@ class Invocation:
 
         Any data or warnings in the error response are printed too.
         """
-        from .client import APIError, ApprovalRequired, ClientError
+        from .http.client import APIError, ApprovalRequired, ClientError
 
         try:
             yield

@@ -15,8 +15,8 @@ from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
 from ..common.booleans import BOOLEANS
-from .client import Client, ClientError
 from .envelope import Secret
+from .http.client import Client, ClientError
 
 _CALLBACK_PARAMS = ("state", "code", "id_token")
 _LOGIN_TIMEOUT_SECONDS = 600.0

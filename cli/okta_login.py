@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from .client import Client, ClientError
+from .http.client import Client, ClientError
 
 _POLL_INTERVAL_SECONDS = 1.0
 

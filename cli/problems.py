@@ -8,7 +8,7 @@ from typing import Any
 from .. import __version__
 from ..common.text import printable
 from . import terminal
-from .client import ClientError
+from .http.client import ClientError
 from .invocation import Invocation
 
 _TIMEOUT_SECONDS = 2.0  # The problem may block all authenticated requests, and ``status`` is also a readiness probe.

@@ -8,6 +8,7 @@ import shutil
 import tempfile
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -189,9 +190,8 @@ def _serve(run: Invocation, signals: Signals) -> int:
             _with_log_flags(load(paths), flags), initialize_again=tuple(flags.get_strings("initialize-again"))
         )
         if keys := flags.get_string("chart-setup"):
-            from .setup.chart_requests import with_setup
-
-            config = with_setup(config, Path(keys))
+            # The installer is above this package, which loads it by name, as it does the commands.
+            config = import_module("..installer.chart_requests", __package__).with_setup(config, Path(keys))
         addresses = [listener.address for listener in config.listeners if listener.type == "tcp"]
         if dev:
             address = flags.get_string("dev-listen-address") or _DEV_ADDRESS

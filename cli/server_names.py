@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Literal
 
-from .client import Client, ClientError
-from .client_settings import Settings
 from .commands.kv_mount import KvLocation, lookup_mount
 from .errors import CommandError, SetupError
 from .flags import Flags
+from .http.client import Client, ClientError
+from .http.settings import Settings
 from .identity_names import is_machine, list_summaries
 
 Kind = Literal["policy", "kv-mount", "kv-path", "api-path", "user", "group", "machine", "app"]

@@ -60,7 +60,7 @@ ROOT = Group(
         Lazy("scan", "List data or secrets recursively", ".commands.data:SCAN"),
         Lazy("search", "Find secrets by name and metadata", ".commands.search:SEARCH"),
         Lazy("secrets", "Manage secrets engines", ".commands.mounts:SECRETS"),
-        Lazy("setup", "Set up a server on this machine", ".setup.command:SETUP", in_client_file=False),
+        Lazy("setup", "Set up a server on this machine", "..installer.command:SETUP", in_client_file=False),
         Lazy("ssh", "Connect to a host over SSH", ".commands.ssh:SSH"),
         Lazy("sync", "Keep files with secrets current on this host", "..delivery.sync.command:SYNC"),
         Lazy("token", "Manage tokens", ".commands.token:TOKEN"),

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from ..agent.held_secret import SecretNotFound, read_secret
-from ..cli.client import Client, normalize_path
 from ..cli.commands.kv_mount import lookup_typed_mount
+from ..cli.http.client import Client, normalize_path
 
 
 class Mount(NamedTuple):

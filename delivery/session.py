@@ -12,10 +12,10 @@ from ..agent.held_secret import HeldSecret
 from ..agent.lifetimes import RenewalPlan, is_temporary, plan_renewal
 from ..agent.tokens import INVALID_TOKEN_STATUSES, Token, is_token_valid, look_up_token
 from ..cli import token_store, values
-from ..cli.client import APIError, Client, ClientError, retry_delay
-from ..cli.client_settings import Settings
+from ..cli.http.client import APIError, Client, ClientError, retry_delay
+from ..cli.http.settings import Settings
+from ..cli.http.transport import Headers, Response, TransportError
 from ..cli.machines.credentials import MachineCredential, load_credential
-from ..cli.transport import Headers, Response, TransportError
 
 RENEWAL_THRESHOLD = 0.8
 MACHINE_TIMEOUT_SECONDS = 20.0

@@ -7,7 +7,7 @@ from typing import Any
 
 from ..agent.held_secret import SecretNotFound
 from ..agent.kv_versions import Version, version_of
-from ..cli.client import APIError, Client
+from ..cli.http.client import APIError, Client
 from .reading import Mount, read_fields
 
 

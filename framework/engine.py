@@ -251,7 +251,7 @@ class Engine:
     help: ClassVar[str] = ""  # path-help for the mount itself
     replaces_damaged_entries: ClassVar[bool] = True
     """Whether a write or delete request may treat the damaged entry that it names as absent. See
-    ``server/repair/requests.py``."""
+    ``server/damage/requests.py``."""
     repair_rules: ClassVar[RepairRules] = RepairRules()
     """Which of the engine's entries a repair may take from a snapshot without the owner's consent. By default, none."""
     client_certificates: ClassVar[bool] = False

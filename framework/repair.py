@@ -1,6 +1,6 @@
 """How an engine or auth method declares which of its entries a repair may take from a snapshot without asking.
 
-``server/repair/engine.py`` has the rule.
+``server/damage/engine.py`` has the rule.
 """
 
 from __future__ import annotations

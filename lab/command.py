@@ -220,7 +220,7 @@ def _run_study(run: Invocation, directory: Path | None) -> int:
 
 def _study_running_server(run: Invocation, directory: Path | None) -> int:
     """Analyze the latest commits of a running server and print the results."""
-    from ..cli.client import APIError
+    from ..cli.http.client import APIError
     from . import table
     from .commit import Commit, writes_of
     from .replay import estimate_savings

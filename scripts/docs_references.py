@@ -17,7 +17,7 @@ OUTSIDE_THE_SITE = [*sorted(ROOT.glob("*.md")), ROOT / "tests/README.md", ROOT /
 
 _SOURCE_DIRECTORIES = (
     "framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts", "benchmarks",
-    "helm", "docker", "common", "delivery",
+    "helm", "docker", "common", "delivery", "installer", "copying",
 )  # fmt: skip
 _NAMED_BY_OLD_RELEASES = (
     "apply", "backup", "configuration", "design", "moving", "postgresql-cluster", "testing", "upgrading",

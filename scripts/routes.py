@@ -110,7 +110,7 @@ def generated_files() -> dict[Path, str]:
     sudo_routes = f'"""The paths that require ``sudo``. {_NOTICE}"""\n\nPATTERNS = (\n{rows})\n'
     return {
         ROOT / "server/wiring/route_index.py": index,
-        ROOT / "cli/sudo_routes.py": sudo_routes,
+        ROOT / "cli/http/sudo_routes.py": sudo_routes,
         ROOT / "server/mounts/plugin_index.py": _plugin_index(),
     }
 

@@ -26,9 +26,9 @@ from ..common.errors import (
 from ..framework import Response
 from ..framework.concurrency import tasks
 from ..framework.storage import LockedStore, Physical
-from ..storage.barrier import Barrier
+from ..storage.encryption.barrier import Barrier
 from ..storage.seals.group import SealGroup, ServerSeal
-from ..storage.store import Store
+from ..storage.transactions.store import Store
 from .access.logins.lockout import Lockout
 from .access.requests.request import LogicalRequest
 from .audit import Broker
@@ -296,7 +296,7 @@ class Core(Components):
             await self.storage_monitor.report_replaced_files()
             await self.lost_writes.note_time_of_data(self.timekeeper.stored_time)
             if self.lost_writes.needs_comparison:
-                from .repair.rollback import compare_with_snapshots
+                from .damage.rollback import compare_with_snapshots
 
                 await compare_with_snapshots(
                     self.physical, partial(read_cluster_id, store), self.lost_writes, self.timekeeper.stored_time,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from .access.leases.abandoned import store_abandoned
 from .access.logins import token_auth  # noqa: F401  # every namespace has it
 from .audit.client_counts.counter import ClientCounter
+from .damage.requests import execute_despite_damage
 from .namespaces.namespaces import Namespaces
 from .pipeline.pipeline import Pipeline
-from .repair.requests import execute_despite_damage
 from .upgrade import upgrade_installation
 
 __all__ = [

@@ -10,8 +10,8 @@ from typing import NamedTuple, Self
 
 from ..common.host.paths import list_directory
 from ..framework.storage import Physical
-from .listing import prefix_end
-from .table import RAFT_STATE_PATTERN, VALUE_SIZE, connect
+from .physical.listing import prefix_end
+from .sqlite_file.table import RAFT_STATE_PATTERN, VALUE_SIZE, connect
 
 _PREFIX_SIZE_SQL = f"SELECT total(length(k) + {VALUE_SIZE}) FROM kv WHERE k >= ? AND k < ?"  # noqa: S608 - a constant
 

@@ -6,8 +6,8 @@ the ``storage`` block. The other protocols are optional.
 
 from ..common.errors import InvalidRequest, StoreError
 from ..framework.storage import Batch, ExclusiveStore, ListsKeys, LockedStore, Physical, ReadsAhead, Snapshots
-from .listing import child_name, key_range, prefix_end
-from .unknown_settings import warn_of_unknown
+from .physical.listing import child_name, key_range, prefix_end
+from .physical.unknown_settings import warn_of_unknown
 
 __all__ = [
     "Batch", "ExclusiveStore", "InvalidRequest", "ListsKeys", "LockedStore", "Physical", "ReadsAhead", "Snapshots",

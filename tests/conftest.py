@@ -120,7 +120,7 @@ def _blocking_calls() -> BlockBuster:
         function.can_block_in("framework/formats/cron.py", {"_time_zone"})  # reads one small file for each zone
         # Cached for the process, so only the first test to start or repair a server with another plugin would fail.
         function.can_block_in("server/process/parts.py", {"_load_factory"})
-        function.can_block_in("server/repair/seal_config.py", {"is_known_seal_type"})
+        function.can_block_in("server/damage/seal_config.py", {"is_known_seal_type"})
         function.can_block_in("framework/adoption.py", {"find_adopt_function"})  # runs before serving
         function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # another thread locks it briefly
         function.can_block_in("server/process/memory_upkeep.py", {"check_swap", "tidy"})  # reads /proc and /sys

@@ -16,7 +16,8 @@ import pytest
 pytestmark = pytest.mark.slow
 
 ROOT = Path(caveau.__file__).parent
-FOLDERS = ("common", "framework", "clouds", "storage", "engines", "auth", "server", "cli", "agent", "delivery", "lab")
+FOLDERS = ("common", "framework", "clouds", "storage", "engines", "auth", "server", "cli", "agent", "delivery", "lab",
+           "installer", "copying")  # fmt: skip
 FILES = [
     ROOT / "__init__.py",
     ROOT / "__main__.py",
@@ -105,7 +106,7 @@ def test_secrets_do_not_come_from_the_predictable_generator(nodes):
     All other randomness comes from ``secrets`` or ``os.urandom``.
     """
     users = {location.partition(":")[0] for location, name in imports(nodes) if name == "random"}
-    assert {user for user in users if not user.startswith("lab/")} <= {"cli/client.py"}
+    assert {user for user in users if not user.startswith("lab/")} <= {"cli/http/client.py"}
 
 
 def test_private_parts_of_libraries_are_used_in_one_module_each(nodes):
@@ -171,7 +172,7 @@ def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(node
     assert not [
         where
         for where, call in calls(nodes)
-        if where.startswith(("storage/", "server/", "cli/setup/", "cli/commands/export.py", "agent/persistence.py"))
+        if where.startswith(("storage/", "server/", "installer/", "cli/commands/export.py", "agent/persistence.py"))
         and getattr(call.func, "attr", "") in ("exists", "is_dir", "is_file")
         and not call.args
         and not call.keywords  # only calls on an os.DirEntry pass any, and its methods raise errors

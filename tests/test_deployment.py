@@ -128,7 +128,7 @@ def test_the_compose_file_fits_the_image_and_the_configuration(compose, dockerfi
 
 
 @pytest.mark.parametrize(
-    "file", ["cli/setup/caveau.hcl", "docker/caveau.hcl", "docs/server.md", "helm/caveau/templates/_config.tpl"]
+    "file", ["installer/caveau.hcl", "docker/caveau.hcl", "docs/server.md", "helm/caveau/templates/_config.tpl"]
 )
 def test_the_first_administrator_may_do_everything(file):
     (listed,) = re.findall(r'path \\"\*\\" { capabilities = \[(.*?)\]', (ROOT / file).read_text())

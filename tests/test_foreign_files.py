@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.cli.errors import CommandError
-from caveau.cli.setup.snapshot import build_data
+from caveau.installer.snapshot import build_data
 from caveau.plugins.process import _create_socket_directory
 from caveau.server.process.certificates.pair import load_or_create_pair
 

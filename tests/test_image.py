@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from caveau.storage.repair.location import FIRST_STATE_FILE_NAME
+from caveau.storage.location import FIRST_STATE_FILE_NAME
 from caveau.tests.support.containers import ROOT, Composition
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]

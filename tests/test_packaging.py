@@ -40,7 +40,7 @@ RUNTIME = [
 ]
 SHIPPED = (
     "framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab", "testing",
-    "common", "delivery",
+    "common", "delivery", "installer", "copying",
 )  # fmt: skip
 LOCKS = "requirements-server.lock", "requirements-runtime.lock", "requirements.lock"
 NAME = re.compile(r"[A-Za-z0-9._-]+")
@@ -223,7 +223,7 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
     with zipfile.ZipFile(release.files / f"caveau-{RELEASE}-py3-none-any.whl") as archive:
         names = set(archive.namelist())
     shipped = {name for name in names if not name.startswith("caveau-")}
-    data = ["py.typed", "auth/aws/certificates.pem", "cli/setup/caveau.hcl", "lab/timeline/page.css",
+    data = ["py.typed", "auth/aws/certificates.pem", "installer/caveau.hcl", "lab/timeline/page.css",
             "cli/commands/kv_warnings.json",
             "lab/timeline/page.html", "lab/timeline/page.js", "lab/timeline/nodes.js", "lab/timeline/start.js",
             "server/mounts/operation_answers.txt",

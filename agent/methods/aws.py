@@ -9,7 +9,7 @@ from dataclasses import field
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
-from ...cli.client import Client
+from ...cli.http.client import Client
 from ...common.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import SECONDS, TEXT, choice

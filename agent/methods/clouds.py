@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from ...cli.client import Client
-from ...cli.transport import TLS, TransportError, exchange, parse_address
+from ...cli.http.client import Client
+from ...cli.http.transport import TLS, TransportError, exchange, parse_address
 from ...common.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, INTEGER, TEXT, choice

@@ -11,7 +11,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Any
 
-from ...cli.client import Client
+from ...cli.http.client import Client
 from ...common.logs.logs import values
 from ...common.records import record_class
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from ...cli.client import Client
+from ...cli.http.client import Client
 from ...server.config.directives import directives
 
 CREDENTIAL_POLL_SECONDS = 1.0

@@ -14,7 +14,7 @@ from urllib.parse import parse_qs
 
 from multidict import CIMultiDictProxy
 
-from ...cli.client import Client
+from ...cli.http.client import Client
 from ...common.errors import InvalidRequest
 from ...common.logs.logs import values
 from ...framework.clients.dialing import new_event_loop

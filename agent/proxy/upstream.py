@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from multidict import CIMultiDict
 
-from ...cli.client_settings import DEFAULT_TIMEOUT_SECONDS
-from ...cli.proxy import proxy_for
-from ...cli.reverse_proxy import is_login_redirect
-from ...cli.transport import TLS, Address, Headers, TransportError, parse_address
+from ...cli.http.proxy import proxy_for
+from ...cli.http.reverse_proxy import is_login_redirect
+from ...cli.http.settings import DEFAULT_TIMEOUT_SECONDS
+from ...cli.http.transport import TLS, Address, Headers, TransportError, parse_address
 from ...common.backoff import Backoff
 from ...common.http_connection import Proxy
 from ...common.trust import accept_short_wildcards

@@ -7,10 +7,10 @@ from contextlib import suppress
 from typing import Any
 
 from ...common.text import printable
-from ..client import APIError, Client, ClientError
 from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, Client, ClientError
 from ..identity_names import lookup_id
 from ..identity_output import client_without_wrapping
 from ..invocation import Invocation

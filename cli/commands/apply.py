@@ -65,7 +65,7 @@ async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, exe
 
     from ...server.apply.applier import Applier
     from ...server.apply.own_login import own_login_paths
-    from ..http_api import HttpApi
+    from ..http.async_api import HttpApi
 
     applied: list[Change] = []
 

@@ -6,11 +6,11 @@ import sys
 from typing import Any
 
 from .. import global_flags, mfa_prompt, pairs, values
-from ..client import APIError
 from ..command import ONE, Arity, Command
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError
 from ..invocation import Invocation
 
 AFTER = Flag("after", "string", "Start after this key in the listing. The key does not need to exist.")

@@ -20,10 +20,10 @@ from typing import Any
 from ... import __version__
 from ...common import durations
 from .. import outputs, terminal
-from ..client import ClientError
 from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import ClientError
 from ..invocation import Invocation
 
 _POLLED_TARGETS = {

@@ -28,7 +28,7 @@ def export(run: Invocation) -> int:
     from ...server.apply.entry import ConfigFilesError
     from ...server.apply.exporter import Exporter, write_files
     from ...server.apply.references import escape_references
-    from ..http_api import HttpApi
+    from ..http.async_api import HttpApi
 
     directory = Path(run.args[0])
     if exists(directory) and not (is_directory(directory) and not any(directory.iterdir())):

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from typing import Any
 
 from .. import envelope, terminal, values
-from ..client import ClientError, response_data
 from ..command import ONE, Arity, Command, Group, Lazy
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import ClientError, response_data
 from ..invocation import Invocation
 from .data import path_argument, print_keys
 from .kv_generate import GENERATE, fields_to_write

@@ -14,11 +14,11 @@ from typing import Any
 from ...common.host.files import make_secret_directory, write_private
 from ...common.text import printable
 from .. import files, terminal, values
-from ..client import APIError, ApprovalRequired
 from ..command import ONE, Command
 from ..editor import editor_command, run_editor
 from ..envelope import Secret
 from ..errors import CommandError
+from ..http.client import APIError, ApprovalRequired
 from ..invocation import Invocation
 from .kv import print_write_response
 from .kv_changes import compare, describe

@@ -6,10 +6,10 @@ from typing import Any, NamedTuple
 
 from ...common.text import printable
 from .. import terminal, values
-from ..client import APIError, ApprovalRequired, response_data
 from ..command import ONE, Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, ApprovalRequired, response_data
 from ..invocation import Invocation
 from .kv_changes import Change, compare, describe
 from .kv_mount import MOUNT, KvLocation, folder_hint, locate, read_fields, split_data_and_metadata

@@ -19,7 +19,7 @@ def as_machine(handler: Callable[[Invocation], int]) -> Callable[[Invocation], i
     def handle(run: Invocation) -> int:
         if not run.flags.is_set("machine"):
             return handler(run)
-        from ..client import ClientError
+        from ..http.client import ClientError
         from ..machines.credentials import load_credential
 
         # Ignoring one of these would write to another server than the user expects, or write instead of printing.

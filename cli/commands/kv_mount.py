@@ -7,10 +7,10 @@ import sys
 from typing import Any, NamedTuple
 
 from .. import terminal
-from ..client import APIError, Client, ClientError, normalize_path, response_data
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, Client, ClientError, normalize_path, response_data
 from ..invocation import Invocation
 from .data import path_argument
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from ..client import APIError, response_data
 from ..command import ONE, Arity, Command
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, response_data
 from ..invocation import Invocation
 from .kv import print_write_response
 from .kv_generate import GENERATE, fields_to_write

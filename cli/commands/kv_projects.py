@@ -6,8 +6,8 @@ from contextlib import suppress
 
 from ...common.text import printable
 from .. import terminal
-from ..client import APIError, ClientError, response_data
 from ..errors import CommandError
+from ..http.client import APIError, ClientError, response_data
 from ..invocation import Invocation
 from .kv_mount import locate
 

@@ -15,9 +15,9 @@ from typing import Any
 
 from ...common.text import printable
 from .. import terminal
-from ..client import ClientError
 from ..envelope import Secret
 from ..errors import CommandError
+from ..http.client import ClientError
 from ..invocation import Invocation
 from .kv_mount import KvLocation, split_data_and_metadata
 

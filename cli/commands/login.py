@@ -8,11 +8,11 @@ from typing import Any
 
 from ...common.booleans import parse_bool
 from .. import environment, files, mfa_prompt, pairs, terminal, token_store
-from ..client import Client, ClientError
 from ..command import Arity, Command
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import Client, ClientError
 from ..invocation import Invocation
 from ..okta_login import show_number_challenge
 

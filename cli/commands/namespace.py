@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from .. import envelope, files, global_flags, terminal, values
-from ..client import response_data
 from ..command import ONE, Arity, Command, Group
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import response_data
 from ..invocation import Invocation
 from .data import path_argument
 from .operator_keys import read_pgp_keys

@@ -80,7 +80,7 @@ OPERATOR = Group(
         Lazy(
             "copy",
             "Copy data from another server through its API",
-            ".commands.operator_copy:COPY",
+            "..copying.command:COPY",
             in_client_file=False,
         ),
         Lazy(

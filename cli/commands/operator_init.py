@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from .. import terminal
-from ..client import ClientError
 from ..command import Command
 from ..flags import Flag
+from ..http.client import ClientError
 from ..invocation import Invocation
 from .operator_keys import read_pgp_keys
 

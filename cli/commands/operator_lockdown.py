@@ -8,10 +8,10 @@ from typing import Any
 
 from ...common.text import printable
 from .. import terminal
-from ..client import Client
 from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import Client
 from ..invocation import Invocation
 
 PATH = "sys/lockdown"

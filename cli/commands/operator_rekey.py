@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from .. import terminal, values
-from ..client import ClientError
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import ClientError
 from ..invocation import Invocation
 from .operator_keys import read_pgp_keys, share_argument
 

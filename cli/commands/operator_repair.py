@@ -17,8 +17,8 @@ from ..invocation import Invocation
 from .operator_verify import REBUILT_NOTE
 
 if TYPE_CHECKING:
-    from ...server.repair.stopped.outcome import Outcome
-    from ...server.repair.stopped.run import Request
+    from ...server.damage.stopped.outcome import Outcome
+    from ...server.damage.stopped.run import Request
 
 _MAX_LINES_PER_SECTION = 40
 _ADVICE_FOR_MEMBERS = (
@@ -33,7 +33,7 @@ _NO_REVOCATION = 'No token was revoked. To revoke all tokens of a cluster, run "
 def repair(run: Invocation) -> int:
     """Repair the storage and print the report. Returns 0 if the server can start afterwards."""
     from ...server.config import ConfigError
-    from ...server.repair.stopped import run as steps
+    from ...server.damage.stopped import run as steps
 
     try:
         outcome = steps.repair(_build_request(run))
@@ -52,11 +52,11 @@ def repair(run: Invocation) -> int:
 def _build_request(run: Invocation) -> Request:
     """Find the storage and the seals from the arguments. Raises CommandError, ConfigError and StoreError."""
     from ...server.config import load
+    from ...server.damage.stopped.keys import Credentials
+    from ...server.damage.stopped.membership import ConfiguredNode
+    from ...server.damage.stopped.run import Request
     from ...server.process.parts import make_disabled_seals, make_seal
-    from ...server.repair.stopped.keys import Credentials
-    from ...server.repair.stopped.membership import ConfiguredNode
-    from ...server.repair.stopped.run import Request
-    from ...storage.repair.location import Location
+    from ...storage.location import Location
     from ...storage.seals.group import SealGroup
     from ..service_environment import service_environment
 
@@ -113,7 +113,7 @@ def _read_shares(run: Invocation, kind: str, purpose: str, threshold: int) -> li
 
 
 def _print_report(run: Invocation, outcome: Outcome) -> None:
-    from ...server.repair.stopped.outcome import format_sections
+    from ...server.damage.stopped.outcome import format_sections
 
     if report := format_sections(outcome, None if run.flags.get_bool("dry-run") else _MAX_LINES_PER_SECTION):
         run.echo(f"{report}\n")
@@ -131,9 +131,9 @@ def _should_revoke_tokens(run: Invocation, outcome: Outcome) -> bool:
 
 def _conclusion(outcome: Outcome) -> list[str]:
     """Return the paragraphs that follow the report."""
-    from ...server.repair.lost_writes import ACKNOWLEDGE_COMMAND
-    from ...server.repair.stopped.outcome import REKEY_ADVICE, REKEY_WARNING, RepairResult
-    from ...storage.repair.replacement import REPORT_FILE_NAME
+    from ...server.damage.lost_writes import ACKNOWLEDGE_COMMAND
+    from ...server.damage.stopped.outcome import REKEY_ADVICE, REKEY_WARNING, RepairResult
+    from ...storage.damage.replacement import REPORT_FILE_NAME
 
     paragraphs = []
     if not outcome.was_decrypted:

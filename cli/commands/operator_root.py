@@ -8,10 +8,10 @@ import string
 from typing import Any
 
 from .. import files, terminal, values
-from ..client import APIError
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError
 from ..invocation import Invocation
 from .operator_keys import read_pgp_keys, share_argument
 

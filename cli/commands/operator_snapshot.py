@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from ...common.text import printable
 from .. import files, outputs, terminal, values
-from ..client import APIError, ClientError
 from ..command import IS_CLIENT_FILE, ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..global_flags import IGNORED_HTTP_FLAGS
+from ..http.client import APIError, ClientError
 from ..invocation import Invocation
 from ..restore_advice import MACHINES_AFTER_RESTORE
 from .data import print_keys

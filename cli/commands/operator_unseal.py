@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from .. import files
-from ..client import ClientError
 from ..command import Arity, Command
 from ..flags import Flag
+from ..http.client import ClientError
 from ..invocation import Invocation
 from .status import show_seal_status
 

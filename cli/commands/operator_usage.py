@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 from .. import values
-from ..client import response_data
 from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import response_data
 from ..invocation import Invocation
 
 _COUNT_COLUMNS = {

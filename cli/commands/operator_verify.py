@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .. import terminal
-from ..client import APIError, ClientError
 from ..command import IS_CLIENT_FILE, Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, ClientError
 from ..invocation import Invocation
 from .operator_snapshot import UNSEAL_FLAGS, read_shares, unseal_snapshot
 
@@ -220,7 +220,7 @@ def _verify_path(run: Invocation, path: Path) -> tuple[dict[str, Any], dict[str,
     """Verify a snapshot or the storage of a stopped server, and return the report with the advice that applies."""
     from ...common.errors import CaveauError, StoreInUse
     from ...server.config import ConfigError
-    from ...server.repair.offline import verify_directory, verify_snapshot_file
+    from ...server.damage.offline import verify_directory, verify_snapshot_file
 
     shares = read_shares(run)
     has_keys = bool(shares or run.flags.get_strings("config"))

@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from .. import pairs, values
-from ..client import ClientError, normalize_path
 from ..command import Arity, Command, Group, Lazy
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import ClientError, normalize_path
 from ..invocation import Invocation
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from ...common.clock import parse_rfc3339
 from ...common.durations import format_duration
 from ...framework.wire import parse_duration
-from ..client import APIError, normalize_path
+from ..http.client import APIError, normalize_path
 from ..invocation import Invocation
 
 if TYPE_CHECKING:

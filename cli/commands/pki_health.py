@@ -6,10 +6,10 @@ import json
 from typing import Any
 
 from .. import files
-from ..client import APIError, ClientError
 from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, ClientError
 from ..invocation import Invocation
 from .pki_checks import (
     CHECKS,

@@ -101,7 +101,7 @@ def deregister(run: Invocation) -> int:
 
 def _warn_if_still_registered(run: Invocation, path: str, name: str) -> None:
     """A plugin that reports its version is registered with it, so a request without the version removes nothing."""
-    from ..client import ClientError
+    from ..http.client import ClientError
 
     with suppress(ClientError):  # the caller may not be allowed to read the catalog
         data = (run.client.request_secret("GET", path) or {}).get("data") or {}

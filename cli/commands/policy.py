@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 
 from .. import files, terminal
-from ..client import response_data
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
+from ..http.client import response_data
 from ..invocation import Invocation
 from .apply import FLAGS, load_configuration
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from ...common.text import printable
-from ..client import APIError, Client
 from ..errors import CommandError
+from ..http.client import APIError, Client
 from ..invocation import Invocation
 from .kv_mount import KvLocation, lookup_mount
 

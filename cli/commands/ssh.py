@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from .. import files, terminal
-from ..client import APIError, Client
 from ..command import Arity, Command
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, Client
 from ..invocation import Invocation
 from .ssh_destination import find_destination
 

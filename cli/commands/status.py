@@ -7,9 +7,9 @@ import sys
 from typing import Any
 
 from .. import terminal, values
-from ..client import ClientError
 from ..command import Arity, Command
 from ..errors import CommandError
+from ..http.client import ClientError
 from ..invocation import Invocation
 from ..problems import warn_about_problems
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from ...common import durations
-from ..client import response_data
 from ..command import Arity, Command, Group
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import response_data
 from ..invocation import Invocation
 
 ACCESSOR = Flag("accessor", "bool", "Treat the argument as a token accessor instead of a token.")

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from .. import files, pairs
-from ..client import ClientError
 from ..command import Command, Group
 from ..errors import CommandError
+from ..http.client import ClientError
 from ..invocation import Invocation
 
 _KEY_PATH = re.compile(r"(?P<mount>.+)/keys/(?P<name>[^/]+)")

@@ -9,10 +9,10 @@ from urllib.parse import unquote
 
 from ...common.text import printable
 from .. import mfa_prompt, terminal
-from ..client import ClientError
 from ..command import ONE, Arity, Command, Group, Lazy
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import ClientError
 from ..identity_names import Kind, lookup_id
 from ..identity_output import (
     EXIT_INCOMPLETE,

@@ -6,9 +6,9 @@ from contextlib import closing
 from typing import Any
 
 from ...common.text import printable
-from ..client import response_data
 from ..command import ONE, Command
-from ..connections import ConnectionPool
+from ..http.client import response_data
+from ..http.connections import ConnectionPool
 from ..identity_names import Names, is_machine, list_summaries, lookup_id, read_by_name, read_grants
 from ..identity_output import client_without_wrapping, extract_data, format_grants, format_names
 from ..invocation import Invocation

@@ -9,10 +9,10 @@ from typing import Any
 from ...common.text import printable
 from .. import files, terminal
 from ..authelia import User, parse_users
-from ..client import APIError, Client, response_data
 from ..command import ONE, Command
 from ..errors import CommandError
 from ..flags import Flag
+from ..http.client import APIError, Client, response_data
 from ..identity_output import EXIT_INCOMPLETE, client_without_wrapping, invitation_link
 from ..invocation import Invocation
 

@@ -16,11 +16,12 @@ from ..invocation import Invocation
 
 _ROOT = Path(__file__).parents[2]
 # tests/cli/commands/test_write_client.py follows the imports of each command, and names any module that is missing.
+# It also checks that pyproject.toml holds exactly these files at Python 3.11.
 _MODULES = """
-    common/**/* cli/* cli/commands/* cli/machines/* delivery/**/* agent/template/* agent/errors agent/held_secret
-    agent/inheritance agent/kv_versions agent/lifetimes agent/process_tree agent/supervisor agent/tokens agent/variables
-    clouds/aws/files clouds/aws/signature clouds/aws_hosts framework/trials framework/wire framework/formats/jsontext
-    framework/formats/yamltext storage/snapshot_file
+    common/**/* cli/* cli/commands/* cli/http/* cli/machines/* delivery/**/* agent/template/* agent/errors
+    agent/held_secret agent/inheritance agent/kv_versions agent/lifetimes agent/process_tree agent/supervisor
+    agent/tokens agent/variables clouds/aws/files clouds/aws/signature clouds/aws_hosts framework/trials framework/wire
+    framework/formats/jsontext framework/formats/yamltext storage/snapshot_file
 """
 _DATA_FILES = ("cli/commands/kv_warnings.json",)
 _SHEBANG = b"#!/usr/bin/env python3\n"

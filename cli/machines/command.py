@@ -8,12 +8,13 @@ from typing import Any
 
 from ...common import durations
 from ...common.text import printable
-from .. import terminal, transport
-from ..client import APIError, ClientError
+from .. import terminal
 from ..command import ONE, Command, Group, Lazy
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
+from ..http import transport
+from ..http.client import APIError, ClientError
 from ..identity_output import (
     EXIT_INCOMPLETE,
     client_without_wrapping,

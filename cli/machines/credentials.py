@@ -12,11 +12,11 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from .. import transport
-from ..client import APIError, Client
-from ..client_settings import DEFAULT_TIMEOUT_SECONDS, Settings
 from ..errors import CommandError
-from ..transport import Headers, Response, TransportError
+from ..http import transport
+from ..http.client import APIError, Client
+from ..http.settings import DEFAULT_TIMEOUT_SECONDS, Settings
+from ..http.transport import Headers, Response, TransportError
 
 DIRECTORY_VARIABLE = "CAVEAU_MACHINES_DIR"
 OFFLINE_DIRECTORY, SET_ASIDE_DIRECTORY = "offline", "set-aside"  # within a machine's directory

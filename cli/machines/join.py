@@ -10,15 +10,15 @@ from ipaddress import ip_address
 
 from ...common.host.files import write_private
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
-from .. import transport
-from ..client import APIError, ClientError, RawResponseError
 from ..command import Command
 from ..errors import CommandError
 from ..files import read_text
 from ..flags import Flag
+from ..http import transport
+from ..http.client import APIError, ClientError, RawResponseError
+from ..http.reverse_proxy import proxy_headers
+from ..http.transport import TransportError
 from ..invocation import Invocation
-from ..reverse_proxy import proxy_headers
-from ..transport import TransportError
 from .credentials import (
     DIRECTORY_VARIABLE,
     MachineCredential,

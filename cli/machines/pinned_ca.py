@@ -13,7 +13,7 @@ from base64 import b64decode
 from contextlib import suppress
 from urllib.parse import quote
 
-from .. import transport
+from ..http import transport
 
 _MAX_CHAIN_BYTES = 1 << 16
 _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")

@@ -13,8 +13,8 @@ from ...agent.errors import format_error
 from ...agent.held_secret import HeldSecret, SecretNotFound
 from ...agent.kv_versions import Version, version_of
 from ...agent.lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED, is_namespace_locked
-from ...cli.client import APIError, Client, ClientError
 from ...cli.errors import CommandError
+from ...cli.http.client import APIError, Client, ClientError
 from ...cli.token_store import TokenStoreError
 from ...common.backoff import Backoff
 from ..offline_copies import OfflineCopies

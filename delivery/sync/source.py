@@ -16,8 +16,8 @@ from ...agent.held_secret import SecretNotFound
 from ...agent.kv_versions import Version, version_of
 from ...agent.lifetimes import SuspendAwareClock
 from ...cli import terminal
-from ...cli.client import APIError, Client, ClientError
 from ...cli.errors import CommandError
+from ...cli.http.client import APIError, Client, ClientError
 from ...cli.machines.credentials import load_credential
 from ...common.host.files import write_private
 from ..offline_copies import OfflineCopies

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from ...common.host.files import write_private
 from ...framework.batches import BATCH_BYTES
 from ..access.policy import builtin
-from ..access.requests.quotas import DEFAULT_EXEMPT_PATHS
+from ..access.quotas.quotas import DEFAULT_EXEMPT_PATHS
 from ..mounts.mounts import with_alias_case
 from .api import MAX_CONCURRENT_REQUESTS, Api, ApiError
 from .api_schema import ApiSchema

@@ -14,7 +14,7 @@ from typing import Any, Final
 import orjson
 
 from ...common.clock import Clock
-from ...storage.store import Store
+from ...storage.transactions.store import Store
 from ..config import ApplyConfig
 from .plan import Change
 from .status import DeferredDeletion

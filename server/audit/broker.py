@@ -24,7 +24,7 @@ from .record import Record, is_accountable
 from .refusals import Refusals
 
 if TYPE_CHECKING:
-    from ...storage.store import Store
+    from ...storage.transactions.store import Store
     from ..access.requests.request import LogicalRequest
     from ..config import ServerConfig
     from ..namespaces.tenant import Tenant

@@ -19,14 +19,14 @@ from ...common.records import record_class
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord
-from ...storage.transaction import on_commit
+from ...storage.transactions.transaction import on_commit
 from ..mounts import plugins
 from .channel import Channel
 from .device import Device, DeviceFactory, UnusableDevice
 from .options import Options
 
 if TYPE_CHECKING:
-    from ...storage.store import Store, Transaction
+    from ...storage.transactions.store import Store, Transaction
     from ..config import AuditConfig, ServerConfig
     from ..namespaces.tenant import Tenant
     from .entry import Formatter

@@ -18,9 +18,9 @@ from ...framework import Response
 
 if TYPE_CHECKING:
     from ...common.clock import Clock
+    from ..access.namespaces.routing import Routing
     from ..access.policy import Decision
     from ..access.requests.request import CoreRequest, LogicalRequest
-    from ..access.requests.routing import Routing
     from ..access.tokens.tokens import TokenEntry
     from ..mounts.layout import Namespace
     from ..mounts.mounts import Mount

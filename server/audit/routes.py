@@ -12,10 +12,10 @@ from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Advice
 from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire, strip_pasted
-from ...storage.store import Store
+from ...storage.transactions.store import Store
+from ..access.namespaces.routing import Routing
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..config import ServerConfig
 from ..mounts import plugins
 from ..mounts.mounts import clean_path

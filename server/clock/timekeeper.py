@@ -16,8 +16,8 @@ from ...common.errors import CaveauError
 from ...framework.concurrency import tasks
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact
-from ...storage.store import Store, Transaction
-from ...storage.transaction import on_commit
+from ...storage.transactions.store import Store, Transaction
+from ...storage.transactions.transaction import on_commit
 from .server_clock import ClockRecord, ServerClock
 
 CLOCK_KEY: Final = "core/clock"

@@ -16,7 +16,7 @@ from ...common.errors import CaveauError, InvalidRequest, Sealed, Unavailable
 from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
 from ...framework.problems import Problems
-from ...storage.barrier import Barrier
+from ...storage.encryption.barrier import Barrier
 from ...storage.health import health_of
 from ...storage.raft.disk_id import load_disk_id
 from ...storage.raft.driver import Driver

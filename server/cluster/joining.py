@@ -24,7 +24,7 @@ from ...framework.formats.base64text import decode
 from ...framework.formats.jsontext import parse_object
 from ...framework.stored_record import stored_fields
 from ...framework.tls.certificates import new_key
-from ...storage.barrier import KEYRING
+from ...storage.encryption.barrier import KEYRING
 from ...storage.raft.disk_id import derive_disk_id, save_disk_id
 from ...storage.seals import WrongSealKey
 from ...storage.seals.shamir import ShamirSeal

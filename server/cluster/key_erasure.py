@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 
 from ...common.host.files import write_private
-from ...storage.barrier import HANDOVER, Barrier
+from ...storage.encryption.barrier import HANDOVER, Barrier
 from ...storage.raft.log.raft_log import RaftLog
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 from .store import ClusterStore

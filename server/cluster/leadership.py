@@ -35,7 +35,7 @@ from ...common.errors import (
 )
 from ...framework import Response
 from ...framework.concurrency import tasks
-from ...storage.barrier import CorruptEntry
+from ...storage.encryption.barrier import CorruptEntry
 from ...storage.raft.interface import Configuration, Server
 from ..http.replication_state import Index
 from .consistency import Consistency
@@ -46,7 +46,7 @@ from .standby_routing import READ_OPERATIONS, can_standby_handle
 
 if TYPE_CHECKING:
     from ...framework.metrics import Timing
-    from ...storage.store import Store
+    from ...storage.transactions.store import Store
     from ..access.requests.request import LogicalRequest
     from ..audit import Broker
     from ..http.http_request import HttpRequest

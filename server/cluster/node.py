@@ -27,8 +27,8 @@ from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...framework.trials import is_loopback
-from ...storage import handover
-from ...storage.barrier import Barrier
+from ...storage.encryption import handover
+from ...storage.encryption.barrier import Barrier
 from ...storage.raft.interface import Listener, NotLeader, Server
 from ...storage.raft.transport.connection import disk_id_of, node_id_of, set_tcp_user_timeout
 from ..config import ConfigError, ListenerConfig, ServerConfig, cluster_address, join_address, split_address

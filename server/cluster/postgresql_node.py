@@ -24,7 +24,7 @@ from ...common.clock import Clock
 from ...common.errors import AlreadyInitialized, CaveauError, NoActiveNode, StoreError
 from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
-from ...storage.barrier import Barrier
+from ...storage.encryption.barrier import Barrier
 from ...storage.raft.interface import Server
 from ...storage.raft.transport.connection import node_id_of
 from ..config import ConfigError, ServerConfig, join_address, split_address

@@ -15,7 +15,7 @@ from ...framework import Response
 
 if TYPE_CHECKING:
     from ...framework.routes import Route
-    from ...storage.store import Store
+    from ...storage.transactions.store import Store
     from ..access.requests.request import LogicalRequest
     from ..http.http_request import HttpRequest
     from ..namespaces.namespaces import Namespaces

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from ...common.errors import StoredByNewer, StoreUnreachable, Unavailable
 from ...framework.concurrency import tasks
-from ...storage.barrier import WrongRootKey
+from ...storage.encryption.barrier import WrongRootKey
 from ...storage.raft.interface import MembershipRefused
 
 if TYPE_CHECKING:

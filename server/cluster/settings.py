@@ -19,7 +19,7 @@ from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...common.trust import read_certificates
 from ...framework import Field
 from ...framework.wire import is_port, parse_bool, parse_duration
-from ...storage.unknown_settings import warn_of_unknown
+from ...storage.physical.unknown_settings import warn_of_unknown
 
 NODE_ID_FILE_NAME = "node-id"
 NODE_ID_PATTERN = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?")

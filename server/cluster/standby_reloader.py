@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
 from ...common.errors import NotActive, StoredByNewer, Unavailable
-from ...storage.barrier import KEYRING, ROOT, WrongRootKey
+from ...storage.encryption.barrier import KEYRING, ROOT, WrongRootKey
 from ..access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from ..audit.devices import HEADERS_KEY
 from ..config.settings import Setting, setting_prefix_of
@@ -21,7 +21,7 @@ from ..mounts.layout import NAMESPACES
 from ..namespaces.lost_mounts import MOUNT_ENTRY_KEY
 
 if TYPE_CHECKING:
-    from ...storage.store import Store
+    from ...storage.transactions.store import Store
     from ..audit import Broker
     from ..namespaces.namespaces import Namespaces
     from ..seal.unseal import SealCore

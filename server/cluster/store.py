@@ -12,6 +12,9 @@ from typing import Any, Self
 
 from ...common.errors import StoreError
 from ...common.host.paths import exists
+from ...storage.damage.exact_copy import describe_snapshot
+from ...storage.damage.healing import heal_state, prepare_single_node
+from ...storage.location import Location
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine
@@ -21,10 +24,7 @@ from ...storage.raft.transport.base import Receiver, Transport
 from ...storage.raft.transport.connection import ALPN
 from ...storage.raft.transport.messages import Message
 from ...storage.raft.transport.tls import TlsTransport
-from ...storage.repair.exact_copy import describe_snapshot
-from ...storage.repair.healing import heal_state, prepare_single_node
-from ...storage.repair.location import Location
-from ...storage.table import DATABASE_FILE_NAME, sqlite_store_error
+from ...storage.sqlite_file.table import DATABASE_FILE_NAME, sqlite_store_error
 from ..mounts.layout import TOKEN_SALT_KEY
 from ..seal.root_key import UNENCRYPTED_KEYS
 from .certificates import CA_KEY, TlsContexts

@@ -13,9 +13,9 @@ from ...common.formats.globs import matches
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
 from ...framework.formats.filters import compile_filter
+from ..access.namespaces.routing import Routing
 from ..access.policy import ACL
 from ..access.requests.request import CoreRequest, LogicalRequest
-from ..access.requests.routing import Routing
 from ..access.tokens.entry import TokenEntry
 from ..mounts.canonical import resolve_any
 from ..mounts.path_names import PathName

@@ -16,7 +16,7 @@ from ...common.records import record_class
 from ...framework import Request, Response, View
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import IntactView
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests

@@ -13,7 +13,7 @@ from ...framework.leniency import vault_would_reject
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, PAIRS
 from ..access.policy.policies import normalize_policy_names
-from ..access.requests.quota_enforcement import forbid_revocation_quota
+from ..access.quotas.enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, MountEntry, Router
 from .alias_case import require_same_spelling

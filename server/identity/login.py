@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from ...common.errors import PermissionDenied
 from ...framework import Auth, Response, View
 from ...framework.messages import PROFILE_OPTION
-from ...storage.store import Store
+from ...storage.transactions.store import Store
 from ..access.logins.logins import Logins
+from ..access.quotas.enforcement import QuotaEnforcer
 from ..access.requests.privileged import root_view
-from ..access.requests.quota_enforcement import QuotaEnforcer
 from ..access.requests.request import CoreRequest
 from .alias_case import check_case
 from .mfa.enforcer import MfaEnforcer

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from ...framework import Auth, View
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 from ..mounts.mounts import Router
 from .accounts import PasskeyAuthMethod
 from .store.records import Entity

@@ -81,7 +81,7 @@ class Lockdown:
             except BaseException:
                 await self._seal.close_barrier()
                 raise
-        from ..access.leases.held import LEASES_REMAIN, forget_lease_owners
+        from ..access.held import LEASES_REMAIN, forget_lease_owners
 
         warnings = await self._raft_ca.retire_leaked_ca() if self._raft_ca else []
         forget_lease_owners()  # an error would suggest that the old keys still apply

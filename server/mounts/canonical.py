@@ -18,7 +18,7 @@ from ...framework.messages import NOTHING
 from ...framework.routes import Route
 from ...framework.storage import View
 from ...framework.wire import name_wire
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 from .mounts import Mount, Router
 from .path_names import PathName
 

@@ -21,7 +21,7 @@ from ...framework.stored_record import from_stored, later_field, to_stored, tupl
 from ...framework.toolkit.hosted import HostedEngine
 from ...framework.vault_types import no_problem
 from ...framework.wire import BOOL, COMMA_STRINGS, MAP, STRING, Wire, parse_duration, whole_seconds
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 
 SYSTEM_TYPES = frozenset(
     prefix + name for prefix in ("", "ns_") for name in ("system", "token", "cubbyhole", "identity")

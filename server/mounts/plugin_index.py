@@ -52,7 +52,7 @@ ENTRY_POINTS = {
     "caveau.storage": {
         "inmem": "caveau.storage.inmem:InmemStore",
         "postgresql": "caveau.storage.postgresql.store:PostgresqlStore",
-        "sqlite": "caveau.storage.sqlite:SqliteStore",
+        "sqlite": "caveau.storage.sqlite.store:SqliteStore",
         "raft": "caveau.server.cluster.store:ClusterStore",
     },
     "caveau.audit": {

@@ -18,8 +18,8 @@ from ...framework import Context, Engine, Request, View
 from ...framework.messages import Handler
 from ...framework.routes import METHODS, Route
 from ...framework.server_files import NO_FILES
-from ...storage.prefix import PrefixView
-from ...storage.restricted import RestrictedView
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.restricted import RestrictedView
 from .mounts import Mount
 
 

@@ -19,9 +19,9 @@ from ...framework import Context
 from ...framework.engine import CertificateAuthority
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
-from ...storage.prefix import PrefixView
-from ...storage.prefix_deletion import delete_prefix
-from ...storage.store import Store
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.prefix_deletion import delete_prefix
+from ...storage.transactions.store import Store
 from ..mounts.layout import Namespace
 from ..mounts.mounts import MountEntry, Router
 

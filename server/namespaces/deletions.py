@@ -22,8 +22,8 @@ from ...framework.concurrency import tasks
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
-from ...storage.prefix_deletion import delete_prefix
-from ...storage.store import MAX_ATTEMPTS, Store, Transaction
+from ...storage.transactions.prefix_deletion import delete_prefix
+from ...storage.transactions.store import MAX_ATTEMPTS, Store, Transaction
 from ..access.expiry.expiry_index import DueEntry
 from ..mounts.mounts import MountEntry
 

@@ -16,8 +16,8 @@ from ...common.errors import Unavailable
 from ...framework.problems import AdvanceNotice
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.free_space import LocalFiles, Usage
-from ...storage.store import Store
-from ..access.requests.namespace_tree import NamespaceTree
+from ...storage.transactions.store import Store
+from ..access.namespaces.tree import NamespaceTree
 from ..mounts.layout import ROOT
 from ..mounts.mounts import stored_mounts
 from .deletions import Deletions

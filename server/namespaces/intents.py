@@ -31,17 +31,17 @@ from ...framework.problems import Job
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
 from ...framework.toolkit.intact_reads import IntactView
-from ...storage.prefix import PrefixView
-from ...storage.store import Transaction
-from ...storage.transaction import on_commit
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.store import Transaction
+from ...storage.transactions.transaction import on_commit
 from ..access.expiry.expiry import Expiry
 from ..access.expiry.expiry_index import DueEntry
 from ..access.leases.abandoned import abandon_unfinished_work
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
 from ..access.leases.revocations import Revocations
+from ..access.namespaces.routing import Routing
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..access.tokens.entry import random_id
 from ..mounts.mounts import Mount, MountEntry
 from .shared import SharedServices

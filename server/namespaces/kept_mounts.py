@@ -19,10 +19,10 @@ from ...framework import View
 from ...framework.adoption import NotAdopted
 from ...framework.toolkit.hosted import HostedEngine
 from ...plugins import Kind
-from ...storage.prefix import PrefixView
-from ...storage.store import MAX_ATTEMPTS, Store, Transaction
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.store import MAX_ATTEMPTS, Store, Transaction
 from ..access.expiry.lease_index import unescape
-from ..access.requests.routing import Routing
+from ..access.namespaces.routing import Routing
 from ..mounts import catalog, plugins
 from ..mounts.old_entry import OldEntry
 from .mount_table import MountTable

@@ -19,9 +19,9 @@ from ...framework.messages import Client, WrapInfo
 from ...framework.server_files import ServerFiles
 from ...framework.storage import ReadView
 from ...framework.stored_record import stored_fields
-from ...storage.prefix import PrefixView
-from ...storage.store import Transaction
-from ...storage.transaction import on_commit
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.store import Transaction
+from ...storage.transactions.transaction import on_commit
 from ..access.leases.abandoned import abandon_credential
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, LOCKDOWN_TIME_KEY
 from ..access.policy.templating import render

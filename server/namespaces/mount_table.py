@@ -16,16 +16,16 @@ from ...framework.storage import ReadView
 from ...framework.toolkit.hosted import HostedEngine
 from ...framework.toolkit.intact_reads import IntactView
 from ...framework.toolkit.unfinished_work import LeavesUnfinishedWork
-from ...storage.prefix import PrefixView
-from ...storage.store import Transaction
-from ...storage.transaction import on_commit, unsettled_names
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.store import Transaction
+from ...storage.transactions.transaction import on_commit, unsettled_names
 from ..access.expiry.expiry import Expiry
 from ..access.leases.abandoned import abandon_leftovers, abandon_unfinished_work
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..access.leases.revocations import Revocations
+from ..access.namespaces.routing import Routing
 from ..access.policy.policies import PolicyStore
-from ..access.requests.quotas import dump_mount_quotas
-from ..access.requests.routing import Routing
+from ..access.quotas.quotas import dump_mount_quotas
 from ..access.tokens import mount_generations
 from ..access.tokens.entry import TokenEntry
 from ..identity.own_login_policy import follow_mount

@@ -23,16 +23,16 @@ from ...framework.leniency import vault_would_reject
 from ...framework.listing import list_recursive
 from ...framework.metrics import Metrics
 from ...framework.toolkit.intact_reads import IntactView
-from ...storage.barrier import Barrier
-from ...storage.store import MAX_ATTEMPTS, Store, Transaction
-from ...storage.transaction import on_commit
+from ...storage.encryption.barrier import Barrier
+from ...storage.transactions.store import MAX_ATTEMPTS, Store, Transaction
+from ...storage.transactions.transaction import on_commit
 from ..access.leases.abandoned import abandon_leftovers, report_abandoned
 from ..access.leases.lease import namespace_id_of
 from ..access.leases.revocations import schedule_token_lease_revocation
 from ..access.requests.request import LogicalRequest
-from ..access.requests.wrapping import CONTROL_POLICY, WRAPPING_TOKEN_PATHS
 from ..access.tokens.entry import WRAPPING_POLICY, TokenEntry, random_id
 from ..access.tokens.tokens import TokenStore
+from ..access.wrapping.wrapping import CONTROL_POLICY, WRAPPING_TOKEN_PATHS
 from ..identity.store.refresh_grants import revoke_session_grants
 from ..mounts.layout import (
     NAMESPACES,

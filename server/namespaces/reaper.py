@@ -10,7 +10,7 @@ from ...common.clock import Clock
 from ...common.errors import NotFound, StoreError, Unavailable
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
-from ...storage.store import Store
+from ...storage.transactions.store import Store
 from ..access.expiry.expiry_index import ExpiryIndex
 from ..access.tokens.tokens import EXPIRY_KIND
 from ..mounts.layout import ROOT, Namespace

@@ -10,12 +10,12 @@ from math import ceil
 
 from ...common.errors import CaveauError
 from ...framework.storage import View
-from ...storage.prefix import PrefixView
-from ...storage.store import Transaction
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.store import Transaction
 from ..access.expiry.expiry import Expiry
 from ..access.expiry.expiry_index import DueEntry
 from ..access.expiry.lease_index import escape, unescape
-from ..access.requests.routing import Routing
+from ..access.namespaces.routing import Routing
 from ..mounts.mounts import stored_mounts
 from .shared import SharedServices
 

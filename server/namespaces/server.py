@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from ...common.records import record_class
 from ...framework import Response
 from ..access.logins.lockout import Lockout
-from ..access.requests.quotas import Quotas
+from ..access.quotas.quotas import Quotas
 from ..access.requests.request import CoreRequest, LogicalRequest
 from ..config import ServerConfig
 from ..config.public_address import PublicAddress

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 from ...common.clock import Clock
 from ...framework.metrics import Metrics
-from ...storage.barrier import Barrier
-from ...storage.store import Store
+from ...storage.encryption.barrier import Barrier
+from ...storage.transactions.store import Store
 from ..access.expiry.expiry_index import DueEntry, ExpiryIndex
 from ..access.expiry.lease_index import LeaseIndex, LeaseIndexes
 from ..access.leases.leases import LEASE_KIND
-from ..access.requests.namespace_tree import MutableNamespaceTree
-from ..access.requests.quotas import LeaseCount
+from ..access.namespaces.tree import MutableNamespaceTree
+from ..access.quotas.quotas import LeaseCount
 from ..access.tokens.tokens import EXPIRY_KIND, TokenStore
 from ..identity.mfa.enforcer import MfaEnforcer
 from ..mounts.layout import (

@@ -16,23 +16,23 @@ from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import get_intact
-from ...storage.prefix import PrefixView
-from ...storage.store import MAX_ATTEMPTS
+from ...storage.transactions.prefix import PrefixView
+from ...storage.transactions.store import MAX_ATTEMPTS
+from ..access.approvals.control_group import ControlGroups
 from ..access.expiry.expiry import Expiry
 from ..access.leases.lease import LOCKDOWN_TIME_KEY, LeaseEntry
 from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
 from ..access.logins.failures import LockoutSite
 from ..access.logins.logins import Logins
+from ..access.namespaces.routing import Routing
 from ..access.policy import ACL, builtin
 from ..access.policy.passwords import PasswordPolicies
 from ..access.policy.policies import POLICY_KIND, PolicyStore
-from ..access.requests.control_group import ControlGroups
-from ..access.requests.quota_enforcement import QuotaEnforcer
-from ..access.requests.routing import Routing
-from ..access.requests.sent_links import SentLinks
-from ..access.requests.wrapping import Wrapping
+from ..access.quotas.enforcement import QuotaEnforcer
 from ..access.tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
+from ..access.wrapping.sent_links import SentLinks
+from ..access.wrapping.wrapping import Wrapping
 from ..identity.accounts import Accounts
 from ..identity.credentials.session_revocations import SessionRevocations
 from ..identity.credentials.sessions import Sessions

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import orjson
 
-from ...storage.repair.location import Location
+from ...storage.location import Location
 from ..config import ServerConfig
 from .history import Episode, History
 from .message import TOPICS

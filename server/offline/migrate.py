@@ -21,9 +21,9 @@ from ...common.formats.hcl import HclError, parse
 from ...common.records import record_class
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.storage import Physical
-from ...storage.data_file import HasDataFile
 from ...storage.migration_marker import MARKER_KEY, read_marker
-from ...storage.walk import key_batches, row_batches
+from ...storage.physical.walk import key_batches, row_batches
+from ...storage.sqlite_file.data_file import HasDataFile
 from ..config import ConfigError, StorageConfig, env_variable
 from ..config.values import OPTIONS
 from ..mounts.entry_names import kind_of

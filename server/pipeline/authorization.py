@@ -13,16 +13,16 @@ from ...framework.params import PageParams
 from ...framework.routes import Route
 from ...framework.storage import ReadView
 from ...framework.wire import INT
-from ...storage.store import Transaction
+from ...storage.transactions.store import Transaction
+from ..access.approvals.control_group import NeedsApproval
 from ..access.policy import Decision
 from ..access.policy.parameters import allows_derived, denies_value, mentions
 from ..access.policy.parse import Rule
 from ..access.policy.templating import fill_filter_path
-from ..access.requests.control_group import NeedsApproval
 from ..access.requests.privileged import root_view, routing_of
 from ..access.requests.request import CoreRequest, LogicalRequest
-from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.tokens import TokenEntry
+from ..access.wrapping.wrapping import invalid_token_error
 from ..mounts.canonical import resolve_any
 from ..mounts.layout import visited_namespaces_prefix
 from ..namespaces.tenant import Tenant

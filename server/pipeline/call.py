@@ -14,8 +14,8 @@ from ...common.records import record_class
 from ...framework import Lease, Response, View
 from ...framework.messages import Caller
 from ...framework.routes import Route
-from ...storage.prefix import PrefixView
-from ..access.requests.control_group import NeedsApproval
+from ...storage.transactions.prefix import PrefixView
+from ..access.approvals.control_group import NeedsApproval
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
 from ..access.requests.subrequests import Subrequests
 from ..access.tokens.tokens import TokenEntry

@@ -7,7 +7,7 @@ from functools import partial
 from ...common.errors import DamagedEntry, InvalidRequest, PermissionDenied, StorageDamaged, UnsupportedPath
 from ...framework import Params, View
 from ..access.policy import Decision
-from ..access.requests.quota_enforcement import forbid_revocation_quota
+from ..access.quotas.enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import route_method
 from .authorization import authenticate, authorize, authorize_without_body, load_policies

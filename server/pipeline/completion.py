@@ -16,7 +16,7 @@ from ...framework.trials import wants_advice
 from ..access.policy import Decision
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.wrapping import (
+from ..access.wrapping.wrapping import (
     has_content,
 )
 from ..mounts.route_groups import GroupedEngine

@@ -12,8 +12,8 @@ import re
 from typing import Final
 
 from ...framework.routes import Route
+from ..access.namespaces.routing import Routing
 from ..access.policy import ACL, Decision
-from ..access.requests.routing import Routing
 from ..access.tokens.tokens import TokenEntry
 
 _RESULTANT_ACL_PATH: Final = "sys/internal/ui/resultant-acl"

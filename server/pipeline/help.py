@@ -9,7 +9,7 @@ from ...common.errors import MultipleErrors, PermissionDenied, UnsupportedPath
 from ...framework import Response
 from ...framework.toolkit.hosted import HostedEngine
 from ..access.requests.request import LogicalRequest
-from ..access.requests.wrapping import invalid_token_error
+from ..access.wrapping.wrapping import invalid_token_error
 from ..mounts.mounts import Mount
 from ..mounts.route_groups import GroupedEngine
 from ..namespaces.tenant import Tenant

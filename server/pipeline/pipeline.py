@@ -37,17 +37,17 @@ from ...framework import Params, Response, View
 from ...framework.metrics import Timing
 from ...framework.trials import wants_advice
 from ...framework.vault_types import compare_request
-from ...storage.store import Transaction
-from ...storage.transaction import begin_revocation
-from ..access.leases.held import collecting_lease_owners, removes_credential
+from ...storage.transactions.store import Transaction
+from ...storage.transactions.transaction import begin_revocation
+from ..access.approvals.control_group import NeedsApproval
+from ..access.held import collecting_lease_owners, removes_credential
 from ..access.policy import Decision
-from ..access.requests.control_group import NeedsApproval
 from ..access.requests.envelope import is_empty
 from ..access.requests.login_listener import check_own_account, check_served
 from ..access.requests.privileged import root_view
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
-from ..access.requests.wrapping import (
+from ..access.wrapping.wrapping import (
     WRAPPING_TOKEN_PATHS,
     invalid_token_error,
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from ...common.errors import CaveauError
-from ..access.requests.quota_enforcement import revocation_quota_owner
+from ..access.quotas.enforcement import revocation_quota_owner
 from ..access.requests.request import LogicalRequest
 from ..mounts.canonical import ResolvedPath
 from ..namespaces.tenant import Tenant

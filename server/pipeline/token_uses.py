@@ -9,9 +9,9 @@ from contextlib import asynccontextmanager, suppress
 from ...common.errors import Unavailable
 from ...framework import View
 from ..access.requests.request import LogicalRequest
-from ..access.requests.sent_links import record_use
-from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.tokens import TokenEntry
+from ..access.wrapping.sent_links import record_use
+from ..access.wrapping.wrapping import invalid_token_error
 from ..namespaces.tenant import Tenant
 from .authorization import authenticate
 

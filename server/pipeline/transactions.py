@@ -9,9 +9,9 @@ from math import inf
 from ...common.errors import PermissionDenied, Sealed, StoreError, Unavailable
 from ...framework import Response
 from ...framework.trials import run_trial
-from ...storage.store import Transaction
+from ...storage.transactions.store import Transaction
+from ..access.approvals.control_group import NeedsApproval
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message
-from ..access.requests.control_group import NeedsApproval
 from ..access.requests.request import AfterCommit
 from .authorization import DENIED
 from .call import Call, Restart

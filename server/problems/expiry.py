@@ -15,7 +15,7 @@ from ...framework.problems import Job, Problems
 from ...framework.storage import View
 from ...framework.toolkit.expiry import ExpiringObjects, needs_check
 from ...framework.toolkit.intact_reads import IntactView, get_intact
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 from ..mounts.mounts import MountEntry, stored_mounts
 from ..version_history import VERSIONS_KEY
 

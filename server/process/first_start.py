@@ -20,8 +20,8 @@ import orjson
 
 from ...common.errors import AlreadyInitialized, CaveauError, InvalidRequest, NotFound, StoreError
 from ...framework import Response, View
-from ...storage.keyring import KEY_SIZE
-from ...storage.repair.location import location_of
+from ...storage.encryption.keyring import KEY_SIZE
+from ...storage.location import location_of
 from ..access.requests.envelope import envelope
 from ..access.requests.request import LogicalRequest, new_request_id
 from ..config.init_requests import APPLY, OPERATIONS, InitRequest, find_references

@@ -67,8 +67,8 @@ class Frontend:
 
     def _create_handler(self, core: Core, listener: Listener) -> Handler:
         """Build the request handler for a listener, wrapped by the middleware."""
-        from .edge.access_log import build_handler
-        from .edge.edge import Edge
+        from ..http.edge.access_log import build_handler
+        from ..http.edge.edge import Edge
 
         handler = build_handler(Edge(core, listener.config), listener.config, core.config, core.role.node)
         for wrap in self.middleware:

@@ -25,8 +25,8 @@ from ...framework.clients import resolver
 from ...framework.clients.dialing import new_event_loop
 from ...framework.concurrency import tasks
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
+from ...storage.location import location_of
 from ...storage.migration_marker import check_no_migration
-from ...storage.repair.location import location_of
 from ..clock.server_clock import ServerClock
 from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
@@ -222,15 +222,15 @@ class _Process:
         """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
         if self.ha is not None:
             from ..cluster.request_forwarder import FORWARDED_LISTENER
-            from .edge.access_log import with_dev_checks
-            from .edge.edge import Edge
+            from ..http.edge.access_log import with_dev_checks
+            from ..http.edge.edge import Edge
 
             edge = Edge(core, FORWARDED_LISTENER, between_nodes=True)
             self.ha.handle_forwarded = with_dev_checks(edge.handle, self.config, is_forwarded=True)
         async with core.seal.lock:  # a server that is already serving must not be unsealed before this check
             await self.check_migration()  # after creating the core, which is needed to close a cluster
         if location := location_of(self.physical):
-            from ..repair.seal_entries import check_seal_entries
+            from ..damage.seal_entries import check_seal_entries
 
             await check_seal_entries(self.physical, location)
             if not location.is_raft:
@@ -421,7 +421,7 @@ class _Process:
             if not await core.seal.initialized():
                 _log.info("this server is not initialized%s", storage_path_hint(self.config))
                 if location := location_of(self.physical):
-                    from ..repair.rollback import warn_of_missing_data
+                    from ..damage.rollback import warn_of_missing_data
 
                     await warn_of_missing_data(location)
 

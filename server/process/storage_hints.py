@@ -6,7 +6,7 @@ import shlex
 from pathlib import Path
 
 from ...common.errors import StorageDamaged
-from ...storage.repair.location import RepairNeeded, repair_advice
+from ...storage.location import RepairNeeded, repair_advice
 from ..config import ServerConfig
 
 

@@ -16,7 +16,7 @@ from uuid import uuid4
 from ...common.errors import CaveauError, InvalidRequest
 from ...common.records import record_class
 from ...framework.formats.base64text import decode_unpadded
-from ...storage.pgp import PgpKey, check_cost
+from ...storage.encryption.pgp import PgpKey, check_cost
 from .shares import ShareCollector, check_nonce, decode_share
 from .unseal import SealCore
 

@@ -11,9 +11,9 @@ from ...common.errors import AlreadyInitialized, InvalidRequest
 from ...common.records import record_class
 from ...framework.listing import list_recursive
 from ...framework.messages import NOTHING
-from ...storage.barrier import KEYRING, ROOT
-from ...storage.keyring import KEY_SIZE
-from ...storage.pgp import PgpKey, check_cost
+from ...storage.encryption.barrier import KEYRING, ROOT
+from ...storage.encryption.keyring import KEY_SIZE
+from ...storage.encryption.pgp import PgpKey, check_cost
 from ...storage.seals.shamir import ShamirSeal
 from .root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
 from .shares import ShareConfig, format_shares, split_key, validate_share_config

@@ -18,9 +18,9 @@ import orjson
 
 from ...common.errors import InvalidRequest, OutcomeUnknown
 from ...common.records import record_class
-from ...storage.keyring import KEY_SIZE
-from ...storage.pgp import PgpKey, check_cost
-from ...storage.verified_commit import commit_and_verify
+from ...storage.encryption.keyring import KEY_SIZE
+from ...storage.encryption.pgp import PgpKey, check_cost
+from ...storage.encryption.verified_commit import commit_and_verify
 from .root_key import LEAK_ADVICE, RECOVERY_KEY, SEAL_CONFIG
 from .shares import (
     ShareCollector,

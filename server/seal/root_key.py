@@ -15,12 +15,12 @@ import orjson
 from ...common.clock import Clock, rfc3339
 from ...common.errors import InvalidRequest, StoreError
 from ...framework.storage import LEADER_ADDRESS, Batch, Physical
-from ...storage.barrier import Barrier
-from ...storage.keyring import KEY_SIZE
-from ...storage.seal_keys import RECOVERY_KEY as RECOVERY_KEY
-from ...storage.seal_keys import SEAL_CONFIG as SEAL_CONFIG
-from ...storage.seal_keys import SEAL_KEYS
-from ...storage.seal_keys import STORED_ROOT as STORED_ROOT
+from ...storage.encryption.barrier import Barrier
+from ...storage.encryption.keyring import KEY_SIZE
+from ...storage.encryption.seal_keys import RECOVERY_KEY as RECOVERY_KEY
+from ...storage.encryption.seal_keys import SEAL_CONFIG as SEAL_CONFIG
+from ...storage.encryption.seal_keys import SEAL_KEYS
+from ...storage.encryption.seal_keys import STORED_ROOT as STORED_ROOT
 from ...storage.seals import WrongSealKey
 from ...storage.seals.group import MULTISEAL_TYPE, SealGroup, SealHealth, ServerSeal
 from ...storage.seals.shamir import ShamirSeal

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
 from ...framework.formats.base64text import decode
-from ...storage import shamir
-from ...storage.pgp import PgpKey, parse_keys
+from ...storage.encryption import shamir
+from ...storage.encryption.pgp import PgpKey, parse_keys
 
 MIN_SIZE = 16
 MAX_SIZE = 33

@@ -15,7 +15,7 @@ from ...common.errors import AlreadyInitialized, InvalidRequest, Sealed, Storage
 from ...common.records import record_class
 from ...framework.concurrency import tasks
 from ...framework.storage import Physical, SharedDatabase
-from ...storage.barrier import Barrier, WrongRootKey
+from ...storage.encryption.barrier import Barrier, WrongRootKey
 from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
 from ...storage.seals.group import SealGroup, ServerSeal
 from ...storage.seals.shamir import ShamirSeal

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from ...storage.conflict_queue import REVOCATION
-from ...storage.transaction import Transaction
+from ...storage.transactions.conflict_queue import REVOCATION
+from ...storage.transactions.transaction import Transaction
 
 MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS, _PAUSE_SECONDS_PER_BYTE = 300.0, 86400.0, 1800.0 / (1 << 20)
 

@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from ...common.errors import StoreError, existing
 from ...framework.storage import Physical, ReadView
 from ...framework.toolkit.intact_reads import decrypt_intact
-from ...storage.barrier import ROOT as ROOT_KEY_ENTRY
-from ...storage.barrier import Barrier, encrypt_entries
-from ...storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
+from ...storage.encryption.barrier import ROOT as ROOT_KEY_ENTRY
+from ...storage.encryption.barrier import Barrier, encrypt_entries
+from ...storage.encryption.seal_keys import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
 from ...storage.snapshots import Archive, State
 from ...storage.snapshots.archive import SUMS_KEY
 from ...storage.snapshots.state import read_entries

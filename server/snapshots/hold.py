@@ -32,8 +32,8 @@ from ...framework.concurrency import tasks
 from ...framework.problems import Problems
 from ...framework.stored_record import StoredRecord, later_field
 from ...framework.toolkit.intact_reads import get_intact
-from ...storage.repair.location import location_of
-from ...storage.store import Store
+from ...storage.location import location_of
+from ...storage.transactions.store import Store
 from ..config.public_address import ADDRESS_KEY, PublicAddress
 from ..config.settings import Setting
 from ..namespaces.server import CurrentValues

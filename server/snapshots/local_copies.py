@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Final, Self
 from ...common.host.files import describe_os_error, sync_path
 from ...common.host.paths import exists, is_directory, list_directory
 from ...framework.storage import ReadView, Snapshots
-from ...storage.repair.location import location_of
-from ...storage.repair.replacement import REPORT_FILE_NAME
+from ...storage.damage.replacement import REPORT_FILE_NAME
+from ...storage.location import location_of
 from ..lockdown.lockdown import LOCKDOWN_ID_KEY
 from ..seal.unseal import SealCore
 from .target import file_name, time_in_name

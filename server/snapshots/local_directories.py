@@ -19,8 +19,8 @@ from typing import Any
 from ...common.errors import InvalidRequest
 from ...common.host.files import write_private
 from ...common.host.paths import list_directory
-from ...storage.repair.commit_counter import CommitCounter
-from ...storage.repair.location import Location
+from ...storage.damage.commit_counter import CommitCounter
+from ...storage.location import Location
 
 _log = logging.getLogger("caveau.server.snapshots.local_directories")
 

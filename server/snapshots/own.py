@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 from ...common.backoff import Backoff
 from ...common.errors import CaveauError, StoreError
 from ...common.host.files import replace_durably, sync_path
-from ...storage.large_files import remove_gradually
-from ...storage.repair.location import Location
+from ...storage.location import Location
+from ...storage.sqlite_file.large_files import remove_gradually
 from ..seal.root_key import STORED_ROOT
 from ..seal.unseal import SealCore
 from .target import file_name

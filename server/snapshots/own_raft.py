@@ -12,7 +12,7 @@ from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from ...storage.repair.exact_copy import is_intact
+from ...storage.damage.exact_copy import is_intact
 from ..seal.unseal import SealCore
 from .own import OwnSnapshot, Save
 

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 
 from ...common.errors import CaveauError
 from ...framework.problems import AdvanceNotice
-from ...storage.sqlite import SqliteStore
+from ...storage.sqlite.store import SqliteStore
 from ..seal.unseal import SealCore
 from .changes import pause_after
 from .own import OwnSnapshot, Save

@@ -22,13 +22,13 @@ from ...framework import Context, Engine
 from ...framework.messages import NOTHING
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import IntactView
-from ...storage.barrier import Barrier
+from ...storage.damage.snapshot_survey import Survey, survey
+from ...storage.encryption.barrier import Barrier
 from ...storage.seals.group import ServerSeal
 from ...storage.seals.shamir import ShamirSeal
 from ...storage.snapshots import State, unpack
 from ...storage.snapshots.scratch import temporary_directory
-from ...storage.snapshots.survey import Survey, survey
-from ...storage.store import Store
+from ...storage.transactions.store import Store
 from ..mounts import plugins
 from ..mounts.entry_names import EntryNames
 from ..mounts.layout import ROOT, Namespace, stored_namespaces

@@ -15,18 +15,18 @@ import orjson
 
 from ...common.errors import InvalidRequest, PermissionDenied, Sealed, StoreError
 from ...framework.listing import list_recursive
-from ...storage.barrier import KEYRING, Barrier, CorruptEntry, WrongRootKey
-from ...storage.data_file import HasDataFile, StoredRows
+from ...storage.damage.snapshot_survey import survey
+from ...storage.encryption.barrier import KEYRING, Barrier, CorruptEntry, WrongRootKey
 from ...storage.inmem import InmemStore
-from ...storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually
 from ...storage.seals import WrongSealKey
 from ...storage.snapshot_file import DATABASE, incomplete_reason
 from ...storage.snapshots import Archive, State
 from ...storage.snapshots.archive import SUMS_KEY
 from ...storage.snapshots.scratch import create_private_file, rejecting_if_full
 from ...storage.snapshots.state import change_entries, open_reader, read_entries
-from ...storage.snapshots.survey import survey
 from ...storage.snapshots.verification import verify_snapshot
+from ...storage.sqlite_file.data_file import HasDataFile, StoredRows
+from ...storage.sqlite_file.large_files import IncrementalSyncFile, check_free_space, remove_gradually
 from ..lockdown.lockdown import LOCKDOWN_ID_KEY
 from ..mounts.layout import ENTITY_INDEX_KEY, NO_NAMESPACES
 from ..seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS

@@ -14,8 +14,8 @@ from ...common.errors import CaveauError
 from ...common.host.files import write_private
 from ...framework.problems import AdvanceNotice
 from ...framework.toolkit.intact_reads import get_intact
-from ...storage.repair.location import Location
-from ...storage.store import Store
+from ...storage.location import Location
+from ...storage.transactions.store import Store
 
 _log = logging.getLogger("caveau.server.snapshots.restore_report")
 

@@ -11,8 +11,8 @@ from dataclasses import replace
 from ...common.clock import Clock
 from ...common.errors import CaveauError, StoreError
 from ...framework.problems import AdvanceNotice
-from ...storage.repair.location import Location
-from ...storage.store import Store
+from ...storage.location import Location
+from ...storage.transactions.store import Store
 from .ledger import FileLedger
 from .place import LOOKUP_TIMEOUT_SECONDS
 from .records import Schedule, ledger_key

@@ -24,8 +24,8 @@ from ...common.backoff import Backoff
 from ...common.errors import CaveauError, StoreError
 from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
-from ...storage.repair.location import location_of
-from ...storage.store import Store
+from ...storage.location import location_of
+from ...storage.transactions.store import Store
 from ..seal.root_key import RECOVERY_KEY, STORED_ROOT
 from ..seal.unseal import SealCore
 from .changes import MIN_PAUSE_SECONDS, Changes, pause_after

@@ -18,8 +18,8 @@ from ...framework.metrics import Metrics, Value, value
 from ...framework.problems import Job, Problem
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact, is_stored
-from ...storage.repair.location import location_of
-from ...storage.store import Store, Transaction
+from ...storage.location import location_of
+from ...storage.transactions.store import Store, Transaction
 from ..seal.unseal import SealCore
 from .changes import Changes
 from .hold import RestoreHold

@@ -15,14 +15,14 @@ from ...common.errors import DamagedFile, Sealed, StoreError, UnsupportedPath
 from ...framework.problems import MAX_PROBLEMS_PER_KIND
 from ...framework.storage import Snapshots
 from ...framework.toolkit.intact_reads import decrypt_intact
-from ...storage.barrier import Barrier, CorruptEntry
-from ...storage.data_file import HasDataFile, StoredRows
-from ...storage.repair.location import location_of
-from ...storage.scrub import Scrub
+from ...storage.damage.scrub import Scrub
+from ...storage.damage.snapshot_survey import Survey, survey
+from ...storage.encryption.barrier import Barrier, CorruptEntry
+from ...storage.location import location_of
 from ...storage.snapshot_file import incomplete_reason
 from ...storage.snapshots import Scratch
 from ...storage.snapshots.archive import SUMS_KEY
-from ...storage.snapshots.survey import Survey, survey
+from ...storage.sqlite_file.data_file import HasDataFile, StoredRows
 from ..seal.root_key import UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
 from .comparison import (

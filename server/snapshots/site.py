@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from ...common.host.paths import exists, list_directory
-from ...storage.repair.location import Location, location_of
+from ...storage.location import Location, location_of
 
 _INTERFACES = Path("/sys/class/net")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from ...framework.concurrency.tasks import shield
-from ...storage.data_file import StoredRows
-from ...storage.large_files import truncate_and_close
+from ...storage.damage.snapshot_survey import Survey
 from ...storage.snapshots import archive_chunks
 from ...storage.snapshots.state import open_reader
-from ...storage.snapshots.survey import Survey
+from ...storage.sqlite_file.data_file import StoredRows
+from ...storage.sqlite_file.large_files import truncate_and_close
 
 
 async def run_to_end[T](work: Callable[[], T]) -> T:

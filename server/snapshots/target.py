@@ -142,8 +142,8 @@ class LocalDirectory:
             raise StoreError(f"{self.url(name)}: {describe_os_error(error)}") from error
 
     def _put(self, name: str, file: Path, replace: bool) -> None:
-        from ...storage.large_files import IncrementalSyncFile
         from ...storage.snapshots.scratch import create_private_file
+        from ...storage.sqlite_file.large_files import IncrementalSyncFile
 
         wait_until_writable(self.path)
         self._create()

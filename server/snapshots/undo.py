@@ -11,9 +11,9 @@ from typing import Any
 
 from ...common.errors import CaveauError, RequestTooLarge, StoreError
 from ...common.host.files import describe_os_error, replace_durably
-from ...storage.large_files import IncrementalSyncFile, check_free_space
 from ...storage.snapshot_file import incomplete_reason
 from ...storage.snapshots.scratch import create_private_file, rejecting_if_full
+from ...storage.sqlite_file.large_files import IncrementalSyncFile, check_free_space
 from .local_copies import PARTIAL_SUFFIX, UNDO_DAYS, LocalCopies
 from .state_copy import run_to_end
 from .target import INCOMPLETE_SUFFIX

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from ...common.errors import CaveauError, StoreError
 from ...framework.concurrency.tasks import NamedLocks
-from ...storage.data_file import RetainsLog
+from ...storage.sqlite_file.data_file import RetainsLog
 from ..seal.root_key import UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
 from .errors import NameTaken
@@ -117,10 +117,10 @@ class SnapshotWriter:
 
     async def _take(self, directory: Path, name: str) -> _Verified:
         """Save a snapshot in a scratch directory, and verify it."""
-        from ...storage.large_files import IncrementalSyncFile
         from ...storage.snapshot_file import incomplete_reason
         from ...storage.snapshots.scratch import create_private_file
         from ...storage.snapshots.verification import verify_snapshot
+        from ...storage.sqlite_file.large_files import IncrementalSyncFile
 
         path = directory / "snapshot"
         with IncrementalSyncFile(await asyncio.to_thread(create_private_file, path)) as file:

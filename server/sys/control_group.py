@@ -6,11 +6,11 @@ from typing import Annotated, Any
 
 from ...common.errors import MultipleErrors
 from ...framework import Field, Params, Response, update
-from ..access.requests import control_group
-from ..access.requests.control_group import ControlGroups
+from ..access.approvals import control_group
+from ..access.approvals.control_group import ControlGroups
+from ..access.namespaces.routing import Routing
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..access.tokens.tokens import TokenEntry, TokenStore
 from ..mounts.route_groups import RouteGroup
 

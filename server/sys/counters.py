@@ -12,8 +12,8 @@ from typing import Annotated, Any
 from ...common.errors import NotFound
 from ...framework import Field, NoParams, Params, read
 from ...framework.storage import ReadView
+from ..access.namespaces.routing import RoutingTable
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import RoutingTable
 from ..mounts.route_groups import RouteGroup
 from .base import unsupported_path
 

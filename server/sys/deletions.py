@@ -11,11 +11,11 @@ from typing import Annotated, Any
 from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework import Field, NoParams, Params, delete, list_, update
 from ...framework.toolkit.kv_backend import noop_handler
-from ...storage.store import Store
+from ...storage.transactions.store import Store
 from ..access.leases.revocations import Revocations
+from ..access.namespaces.routing import Routing
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests, is_allowed_in_namespace
 from ..identity.store.store import IdentityStore
 from ..mounts.mounts import SYSTEM_TYPES, Mount, MountEntry, Router, clean_path, stored_mounts

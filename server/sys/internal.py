@@ -10,10 +10,10 @@ from ...common.errors import PermissionDenied
 from ...framework import Field, NoParams, Params, read
 from ...framework.messages import Response
 from ...framework.wire import PATH_NAME
+from ..access.namespaces.routing import RoutingTable
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import RoutingTable
-from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.entry import TokenEntry
+from ..access.wrapping.wrapping import invalid_token_error
 from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.inspector import Inspector

@@ -17,9 +17,9 @@ from ...framework.wire import SECONDS
 from ..access.leases.lease import LeaseEntry, account_name, namespace_id_of
 from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
+from ..access.namespaces.routing import Routing
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..mounts.canonical import LEASE_ID, LEASE_PREFIX, resolve_lease_path
 from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup

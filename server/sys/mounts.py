@@ -16,10 +16,10 @@ from ...framework.storage import ReadView
 from ...framework.vault_types import check_values, duration_problem, integer_problem
 from ...framework.wire import INT, MAP, PAIRS, PATH_NAME, parse_bool, parse_duration, whole_seconds
 from ...plugins import Kind
+from ..access.handler_checks import authorize_as
 from ..access.leases.revocations import Revocations
-from ..access.requests.handler_checks import authorize_as
+from ..access.quotas.quotas import Quotas
 from ..access.requests.privileged import root_view
-from ..access.requests.quotas import Quotas
 from ..access.requests.request import CoreRequest
 from ..config import ServerConfig
 from ..config.model import LOCKOUT_TYPES

@@ -16,10 +16,10 @@ from ...framework.formats.jsonpieces import MAX_PIECE_BYTES
 from ...framework.messages import NOTHING, Caller, Handler
 from ...framework.storage import View
 from ...framework.toolkit.kv_backend import KvBackend
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
+from ..access.namespaces.routing import Routing
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests
 from ..http.body_budget import BodyBudget, BodyBudgets, BodyReservation
 from ..identity.grants.holders import Holders

@@ -12,7 +12,7 @@ from ...common.errors import InvalidRequest, existing
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, scan, update
 from ...framework.metrics import Metrics
 from ...framework.wire import MAP, PATH_NAME
-from ..access.requests.handler_checks import uses_sudo
+from ..access.handler_checks import uses_sudo
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import random_id

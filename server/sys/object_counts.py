@@ -13,7 +13,7 @@ from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.metrics import Value, value
 from ...framework.toolkit.intact_reads import IntactView, decrypt_intact
 from ...framework.toolkit.kv_backend import KvBackend
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 from ..access.logins.logins import ttl_bucket
 from ..access.tokens import lease_parents
 from ..access.tokens.entry import TokenEntry

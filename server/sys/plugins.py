@@ -11,7 +11,7 @@ from typing import Annotated, Any
 from ...common.errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...plugins import Kind
-from ..access.requests.handler_checks import authorize_as
+from ..access.handler_checks import authorize_as
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..mounts import catalog, plugins

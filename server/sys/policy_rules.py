@@ -11,11 +11,11 @@ from ...common.errors import PermissionDenied
 from ...framework import Field, Params, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.toolkit.kv_backend import KvBackend
+from ..access.namespaces.routing import Routing
 from ..access.policy import Policy
 from ..access.policy.parse import Rule, parse_policy
 from ..access.policy.paths import can_match_prefix
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests
 from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup

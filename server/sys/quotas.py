@@ -11,9 +11,8 @@ from ...common.errors import InvalidRequest, existing
 from ...framework import Engine, Field, NoParams, Params, View, delete, list_, read, update
 from ...framework.leniency import vault_would_reject
 from ...framework.wire import STRINGS
-from ...storage.transaction import unsettled_names
-from ..access.requests.privileged import root_view
-from ..access.requests.quotas import (
+from ...storage.transactions.transaction import unsettled_names
+from ..access.quotas.quotas import (
     CONFIG_KEY,
     FOLDER,
     LeaseCount,
@@ -22,6 +21,7 @@ from ..access.requests.quotas import (
     Quotas,
     RateLimit,
 )
+from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.namespaces import Namespaces

@@ -17,7 +17,7 @@ from ...framework import Field, Params, delete, list_, read, update
 from ...framework.formats.base64text import decode
 from ...framework.params import PageParams
 from ...framework.wire import name_wire
-from ...storage.barrier import HANDOVER, KEYRING, ROOT
+from ...storage.encryption.barrier import HANDOVER, KEYRING, ROOT
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..config import ServerConfig

@@ -11,10 +11,10 @@ from typing import Annotated, Any
 from ...common.errors import InvalidRequest, existing
 from ...framework import Field, Params, Response, read, update
 from ..access.leases.revocations import Revocations
+from ..access.namespaces.routing import Routing
+from ..access.quotas.quotas import Quotas
 from ..access.requests.privileged import root_view
-from ..access.requests.quotas import Quotas
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..mounts.mounts import SINGLETONS, Mount, MountEntry, Router, clean_path
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.mount_table import MountTable, has_leases

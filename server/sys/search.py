@@ -20,11 +20,11 @@ from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.messages import NOTHING
 from ...framework.toolkit.kv_backend import KvBackend, expiry, noop_handler
 from ...framework.wire import SECONDS
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
+from ..access.namespaces.routing import Routing
 from ..access.policy import Decision
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..mounts.canonical import path_problem
 from ..mounts.route_groups import RouteGroup

@@ -9,10 +9,10 @@ from ...common.errors import InvalidRequest, NotFound
 from ...framework import Field, NoParams, Params, read, update
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.sent_links import UNOPENED, SentLink, SentLinks, find_link
-from ..access.requests.wrapping import Wrapping
 from ..access.tokens.entry import LOGIN
 from ..access.tokens.tokens import TokenStore
+from ..access.wrapping.sent_links import UNOPENED, SentLink, SentLinks, find_link
+from ..access.wrapping.wrapping import Wrapping
 from ..mounts.route_groups import RouteGroup
 
 _MAX_NAME_LENGTH = 256

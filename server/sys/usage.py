@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from ...common.errors import NotActive, Sealed
 from ...framework.metrics import Metrics, Value, value
 from ...framework.wire import parse_duration
-from ...storage.prefix import PrefixView
+from ...storage.transactions.prefix import PrefixView
 from ..mounts.layout import ROOT
 
 if TYPE_CHECKING:

@@ -8,12 +8,12 @@ from ...common.clock import rfc3339
 from ...common.errors import InvalidRequest
 from ...framework import Field, Params, Response, read, update
 from ...framework.leniency import vault_would_reject
-from ..access.requests import wrapping
-from ..access.requests.control_group import ControlGroups
+from ..access.approvals.control_group import ControlGroups
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.wrapping import Wrapping
 from ..access.tokens.tokens import TokenStore
+from ..access.wrapping import wrapping
+from ..access.wrapping.wrapping import Wrapping
 from ..mounts.route_groups import RouteGroup
 
 

@@ -12,9 +12,9 @@ from ...common.errors import Sealed
 from ...framework import Context, Engine
 from ...framework.metrics import Metrics
 from ...framework.storage import Physical
-from ...storage.repair.location import location_of
+from ...storage.location import location_of
 from ..access.logins.lockout import Lockout
-from ..access.requests.quotas import QUOTA_KEYS, Quotas
+from ..access.quotas.quotas import QUOTA_KEYS, Quotas
 from ..access.requests.request import InFlightRequest
 from ..audit import Broker
 from ..audit.anomalies.detector import Finding
@@ -24,6 +24,8 @@ from ..clock.timekeeper import CLOCK_KEY, Timekeeper
 from ..cluster.role import LocalServer, Role
 from ..config.public_address import ADDRESS_KEY, PublicAddress
 from ..config.settings import Setting
+from ..damage.lost_writes import LostWrites
+from ..damage.monitor import StorageMonitor
 from ..http.body_budget import BodyBudgets
 from ..http.cors import CORS_KEY, Cors
 from ..http.ui.headers import UI_HEADERS_KEY, load_sent_headers
@@ -33,8 +35,6 @@ from ..mounts.layout import CLUSTER_KEY
 from ..namespaces.server import CurrentValues
 from ..problems.expiry import ExpiryWatcher
 from ..problems.problems import ProblemReports
-from ..repair.lost_writes import LostWrites
-from ..repair.monitor import StorageMonitor
 from ..seal.generate_root import GenerateRoot
 from ..seal.rekey import Rekey
 from ..seal.unseal import SealCore
@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from ..cluster.cluster import Cluster
     from ..cluster.node import ClusterNode
     from ..config import ServerConfig
+    from ..damage.healing import Healer
     from ..events.webhooks.webhooks import Webhooks
     from ..http.http_request import HttpRequest
     from ..http.listeners import Listener
@@ -60,7 +61,6 @@ if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
     from ..pipeline.pipeline import Pipeline
-    from ..repair.healing import Healer
     from ..snapshots.restore import SnapshotRestorer
     from ..snapshots.server_snapshots import ServerSnapshots
 

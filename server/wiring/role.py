@@ -26,7 +26,7 @@ def create_role(core: Components) -> Role:
         from ..cluster.standby_reloader import StandbyReloader
 
         if raft is not None:  # before the role subscribes, so that it sees the findings that a snapshot has cleared
-            from ..repair.healing import Healer
+            from ..damage.healing import Healer
 
             core.healer = raft.healer = Healer(raft.store, core.seal)
         role = Leadership(
@@ -41,7 +41,7 @@ def create_role(core: Components) -> Role:
         if ha is not None:
             role.start_forwarding(ha)
         if raft is not None and (healer := core.healer):
-            from ..repair.failover import handle_with_failover
+            from ..damage.failover import handle_with_failover
             from ..snapshots.own_raft import RaftOwnSnapshot
 
             core.schedules.writer.own = RaftOwnSnapshot(raft, core.seal, healer.local)

@@ -19,7 +19,7 @@ from .scope import Scope, Services
 from .webhooks import active_webhooks
 
 if TYPE_CHECKING:
-    from ..access.requests.routing import RoutingTable
+    from ..access.namespaces.routing import RoutingTable
     from ..config.settings import Setting
     from ..identity.store.records import Entity
     from ..identity.store.store import IdentityStore

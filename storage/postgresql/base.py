@@ -23,8 +23,8 @@ from sqlalchemy import any_, func, select
 from ...common.errors import StoreError
 from ...framework.metrics import Key, Timing
 from ...framework.storage import Batch
-from ..group_commit import CommitGroup, GroupCommitter, failed_commit
-from ..listing import key_range, prefix_end
+from ..physical.group_commit import CommitGroup, GroupCommitter, failed_commit
+from ..physical.listing import key_range, prefix_end
 from .commits import Commit, CommitStatements
 from .database import END_OF_ENTRIES, Database
 from .errors import DATABASE_ERRORS, is_disconnect

@@ -23,7 +23,7 @@ import orjson
 from sqlalchemy import select
 
 from ...common.records import record_class
-from ..listing import prefix_end
+from ..physical.listing import prefix_end
 from .commits import CHANGE_LOG_PREFIX, change_log_key, changed_keys
 from .database import END_OF_ENTRIES, Database
 from .errors import require_writable

@@ -9,7 +9,7 @@ from contextlib import suppress
 from ...common.clock import boot_time
 from ...common.errors import StoreUnreachable
 from ...framework.storage import Batch
-from ..group_commit import failed_commit
+from ..physical.group_commit import failed_commit
 from ..raft.interface import NotLeader
 from .base import BaseStore
 from .commits import Commit

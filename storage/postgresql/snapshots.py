@@ -17,7 +17,7 @@ from ...framework.batches import BATCH_BYTES, BATCH_ENTRIES, in_batches, row_siz
 from ..raft.log.disk import is_disk_full
 from ..snapshots.scratch import create_private_file
 from ..snapshots.state import build_state, open_reader
-from ..table import sqlite_store_error
+from ..sqlite_file.table import sqlite_store_error
 from .commits import Commit, fence_sql
 from .database import END_OF_ENTRIES, Database
 from .tables import argument, to_sql

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from ...common.booleans import BOOLEANS
 from ...common.errors import InvalidRequest, NotSet, StoreError, StoreUnreachable
-from ..unknown_settings import warn_of_unknown
+from ..physical.unknown_settings import warn_of_unknown
 from .base import BaseStore
 from .commits import Commit
 from .database import SCHEMA_VERSION, TAKEOVER_WAIT_SECONDS, Database

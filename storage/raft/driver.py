@@ -20,7 +20,7 @@ from ...common.clock import boot_time
 from ...common.errors import StorageDamaged, StoreError
 from ...framework.concurrency.tasks import SharedFuture
 from ...framework.storage import Batch
-from ..data_file import StoredRows
+from ..sqlite_file.data_file import StoredRows
 from . import restore
 from .consensus import membership
 from .consensus.proposals import Proposal

@@ -14,8 +14,8 @@ from pathlib import Path
 from ...common.errors import DamagedFile, StorageDamaged, StoreError
 from ...common.host.files import sync
 from ...common.host.paths import exists, list_directory
-from ..schema import FORMAT
-from ..table import sqlite_store_error
+from ..sqlite_file.schema import FORMAT
+from ..sqlite_file.table import sqlite_store_error
 from . import quarantine
 from .interface import Configuration
 from .log.disk import Disk

@@ -15,7 +15,7 @@ from pathlib import Path
 from ...common.errors import StoredByNewer
 from ...common.host.files import UNREADABLE_ERRNOS, sync_path
 from ...common.host.paths import exists, list_directory
-from ..table import PUT_SQL, RAFT_STATE_PATTERN, is_corruption
+from ..sqlite_file.table import PUT_SQL, RAFT_STATE_PATTERN, is_corruption
 from .log.disk import Disk
 from .log.log_end import LOG_END_FILE_NAME
 from .log.retention import BASE_FILE_NAME, RETAINED_PATTERN

@@ -13,7 +13,7 @@ from time import perf_counter
 from ...common.errors import StoreError
 from ...framework.batches import in_batches, row_size
 from ...framework.concurrency.tasks import shield
-from ..table import connect, sqlite_store_error
+from ..sqlite_file.table import connect, sqlite_store_error
 from .log import commands
 from .log.commands import EntryKind
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import cast
 
 from ...framework.storage import Batch
-from ..data_file import StoredRows
+from ..sqlite_file.data_file import StoredRows
 from .driver import Driver
 from .log.commands import MAX_COMMAND_BYTES
 

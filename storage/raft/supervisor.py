@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ...common.errors import StorageDamaged, StoreError
 from ...framework.concurrency import tasks
-from ..table import sqlite_store_error
+from ..sqlite_file.table import sqlite_store_error
 from .consensus.election import LogDiverged
 from .consensus.raft import RemovedFromCluster
 from .group_commit import GroupCommit

@@ -9,7 +9,7 @@ from typing import ClassVar, Self
 from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .awskms_client import AwsKms, AwsKmsError
-from .keeper import KmsSeal
+from .kms import KmsSeal
 from .settings import Settings
 
 _POD_ROLE_SETTINGS = ("role_arn", "role_session_name", "web_identity_token_file")

@@ -25,7 +25,7 @@ from ...framework.clients.retries import AwsRetries
 from ...framework.formats.jsontext import parse_object
 from ...framework.messages import NOTHING
 from . import rest
-from .keeper import REQUEST_SECONDS
+from .kms import REQUEST_SECONDS
 
 _DEFAULT_REGION = "us-east-1"
 _METADATA_URL = "http://169.254.169.254"

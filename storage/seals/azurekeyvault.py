@@ -10,7 +10,7 @@ from typing import ClassVar, Self
 from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .azurekeyvault_client import KeyVault
-from .keeper import KmsSeal
+from .kms import KmsSeal
 from .settings import Settings
 
 _ALGORITHM = "RSA-OAEP-256"

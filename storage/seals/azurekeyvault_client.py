@@ -14,7 +14,7 @@ from ...common.clock import SystemClock
 from ...common.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
 from . import rest
-from .keeper import REQUEST_SECONDS
+from .kms import REQUEST_SECONDS
 
 _API_VERSION_QUERY = {"api-version": "7.4"}
 

@@ -9,7 +9,7 @@ from typing import ClassVar, Self
 from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .gcpckms_client import CloudKms
-from .keeper import KmsSeal
+from .kms import KmsSeal
 from .settings import Settings
 
 

@@ -11,7 +11,7 @@ from ...clouds.gcp.config import GoogleConfig
 from ...clouds.server_credentials import Permission, check_recipients
 from ...common.clock import SystemClock
 from . import rest
-from .keeper import REQUEST_SECONDS
+from .kms import REQUEST_SECONDS
 
 _METADATA_HOST = "metadata.google.internal"
 

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from ...common.errors import InvalidRequest
 from ...common.host.optional_packages import extra
 from ...common.trust import client_context, read_certificates
-from .keeper import REQUEST_SECONDS, KmsSeal
+from .kms import REQUEST_SECONDS, KmsSeal
 from .settings import Settings
 
 _DEFAULT_PORT = 5696

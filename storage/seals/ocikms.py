@@ -15,7 +15,7 @@ from ...common.errors import InvalidRequest, StoreError
 from ...framework.clients.json_api import request_json
 from ...framework.wire import parse_bool
 from . import WrongSealKey, rest
-from .keeper import REQUEST_SECONDS, KmsSeal
+from .kms import REQUEST_SECONDS, KmsSeal
 from .oci_signature import OciRequestSigner
 from .settings import Settings
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Self
 from ...common.errors import InvalidRequest
 from ...common.host.optional_packages import extra
 from ...framework.wire import parse_bool
-from .keeper import KmsSeal
+from .kms import KmsSeal
 from .pkcs11_token import Pkcs11Token
 from .references import resolve_or_keep
 from .settings import Settings

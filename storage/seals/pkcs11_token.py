@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from ...common.errors import StoreError
-from .keeper import REQUEST_SECONDS
+from .kms import REQUEST_SECONDS
 
 if TYPE_CHECKING:
     from pkcs11 import Session, Slot, Token

@@ -6,7 +6,7 @@ The entry point names a class that implements ``Seal``. A subclass of ``KmsSeal`
 
 from ...common.errors import InvalidRequest, StoreError
 from . import Seal, Versioned, WrongSealKey
-from .keeper import KmsSeal
+from .kms import KmsSeal
 from .settings import Settings
 
 __all__ = [

@@ -9,7 +9,7 @@ from functools import cache, partial
 
 from ...common.errors import InvalidRequest, NotSet
 from ...framework.wire import strip_pasted
-from ..unknown_settings import warn_of_unknown
+from ..physical.unknown_settings import warn_of_unknown
 from .references import resolve_or_keep
 
 _VERBATIM_SETTINGS = (

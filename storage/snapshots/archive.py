@@ -3,7 +3,7 @@
 - ``meta.json``: ``version`` of this format (3), ``time`` (RFC 3339), ``index`` of the last commit in it, ``storage``
   (type of the store), ``caveau`` (version that wrote it), ``cluster_id``, ``state_size`` in bytes. Only for Vault's
   command, which shows them, there are also ``id``, ``term`` and ``size``;
-- ``state.bin``: the state, a stream of entries as in Vault's snapshots (``storage/entry_stream.py``); all values are
+- ``state.bin``: the state, a stream of entries as in Vault's snapshots (``entry_stream.py``); all values are
   ciphertext;
 - ``SHA256SUMS``: the SHA-256 of the two, as sha256sum(1) writes and checks it;
 - ``SHA256SUMS.sealed``: that file encrypted by the barrier, which only a server with the same keys can have written.
@@ -14,7 +14,7 @@ The snapshot of a damaged store also has ``incomplete`` (true), ``damaged_entrie
 (whether entries may be missing) in ``meta.json``. Its ``version`` is 4, so that releases that would ignore these fields
 reject the file.
 
-In the formats 1 and 2, the state is ``state.sqlite3``: an SQLite file with the tables of ``storage/schema.py``.
+In the formats 1 and 2, the state is ``state.sqlite3``: an SQLite file with the tables of ``sqlite_file/schema.py``.
 """
 
 from __future__ import annotations
@@ -30,8 +30,6 @@ from typing import Any
 import orjson
 
 from ...common.records import record_class
-from ..entry_stream import decode_entries, encode_entries
-from ..large_files import IncrementalSyncFile, check_free_space
 from ..snapshot_file import (
     DATABASE,
     INCOMPLETE_VERSION,
@@ -43,6 +41,8 @@ from ..snapshot_file import (
     read_members,
     rejecting_if_malformed,
 )
+from ..sqlite_file.large_files import IncrementalSyncFile, check_free_space
+from .entry_stream import decode_entries, encode_entries
 from .scratch import create_private_file, rejecting_if_full
 from .state import build_state
 

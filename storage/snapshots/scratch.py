@@ -16,8 +16,8 @@ from threading import Lock
 from ...common.errors import RequestTooLarge, StoreError
 from ...common.host.paths import list_directory
 from ...framework.concurrency.tasks import shield
-from ..large_files import check_free_space, remove_gradually
 from ..raft.log.disk import is_disk_full
+from ..sqlite_file.large_files import check_free_space, remove_gradually
 
 _NAME_BYTES = 8
 _UNPACKED_SIZE_FACTOR = 2

@@ -13,10 +13,10 @@ from urllib.parse import quote
 from ...common.errors import InvalidRequest, StoreError
 from ...framework.batches import in_batches, row_size
 from ...framework.storage import Batch
-from ..large_files import IncrementalSyncFile
-from ..schema import CREATE, ENTRIES, KV, LARGE, run_in_transaction, version
-from ..seal_keys import KEYRING
-from ..table import VALUE_SIZE, Table, sqlite_store_error
+from ..encryption.seal_keys import KEYRING
+from ..sqlite_file.large_files import IncrementalSyncFile
+from ..sqlite_file.schema import CREATE, ENTRIES, KV, LARGE, run_in_transaction, version
+from ..sqlite_file.table import VALUE_SIZE, Table, sqlite_store_error
 
 _BATCH_BYTES = 1 << 18  # per transaction
 _SIZES_SQL = f"SELECT k, {VALUE_SIZE} FROM kv ORDER BY k"  # noqa: S608 - a constant

@@ -26,9 +26,9 @@ import orjson
 from ...common.errors import CaveauError, InvalidRequest, RequestTooLarge, StoreError
 from ...common.host.swap import is_memory_locked, lock_memory
 from ...framework.concurrency.tasks import shield
-from ..barrier import Barrier
-from ..schema import convert
-from ..table import sqlite_store_error
+from ..encryption.barrier import Barrier
+from ..sqlite_file.schema import convert
+from ..sqlite_file.table import sqlite_store_error
 from .archive import Archive, unpack
 from .state import State
 

@@ -12,7 +12,7 @@ from typing import Any
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ..shamir import combine
+from ..encryption.shamir import combine
 from .copy import EntryCopy
 from .proto import BlobInfo
 from .snappy import decompress_snappy

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from ...common.host.paths import exists, is_directory
-from ..entry_stream import decode_entries
+from ..snapshots.entry_stream import decode_entries
 from .bbolt import Bolt
 from .unreadable import Unreadable
 

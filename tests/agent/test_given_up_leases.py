@@ -12,9 +12,9 @@ from caveau.agent.proxy.cache import LeaseCache
 from caveau.agent.proxy.static_cache import StaticSecretCache
 from caveau.agent.proxy.upstream import Reply
 from caveau.agent.sources import Key, Sources
-from caveau.cli.client import Client
-from caveau.cli.client_settings import Settings
-from caveau.cli.transport import parse_address
+from caveau.cli.http.client import Client
+from caveau.cli.http.settings import Settings
+from caveau.cli.http.transport import parse_address
 
 from .test_copies import FakeServer
 

@@ -6,8 +6,8 @@ import pytest
 from caveau.agent.config import TemplatesConfig
 from caveau.agent.lifetimes import plan_renewal
 from caveau.agent.sources import Key, Sources
+from caveau.tests.cli.http.test_client import client
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.cli.test_client import client
 
 
 def test_a_token_is_renewed_before_it_expires_and_not_always_at_the_same_time() -> None:

@@ -6,7 +6,7 @@ import pytest
 from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
-from caveau.cli.client import ClientError
+from caveau.cli.http.client import ClientError
 from cryptography import x509
 
 from .test_rendering import make_config

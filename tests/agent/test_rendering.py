@@ -18,7 +18,7 @@ from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
 from caveau.agent.template import TemplateError
-from caveau.cli.client import APIError
+from caveau.cli.http.client import APIError
 from caveau.server.config import ConfigError
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token

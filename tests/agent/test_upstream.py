@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from caveau.agent.proxy.upstream import Unreachable, Upstream
-from caveau.cli.transport import TLS, parse_address
+from caveau.cli.http.transport import TLS, parse_address
 from caveau.common.backoff import Backoff
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.waiting import eventually

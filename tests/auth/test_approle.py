@@ -17,7 +17,7 @@ from caveau.common.errors import (
 )
 from caveau.framework.accounts import IssuedInternal
 from caveau.framework.listing import list_recursive
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.auth.adopted import renew
 from caveau.tests.server.harness import Server
 

@@ -14,7 +14,7 @@ from caveau.auth.aws import certificates
 from caveau.cli import aws_login
 from caveau.common.errors import InvalidRequest, NotFound, RateLimited
 from caveau.framework import Intent, Request
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.support.tools import require

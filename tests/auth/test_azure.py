@@ -8,7 +8,7 @@ import pytest
 from caveau.clouds import azure_hosts
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.framework import Intent, Request
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import OTHER_RSA
 

@@ -11,7 +11,7 @@ from caveau.cli.commands import login as command
 from caveau.clouds import server_credentials
 from caveau.clouds.gcp import keys as google_keys
 from caveau.common.errors import InvalidRequest
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import RSA
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import orjson
 import pytest
 from caveau.common.errors import NotFound, PermissionDenied, UnsupportedPath
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.server.identity.grants.harness import GrantsServer, rules
 from caveau.tests.server.overhttp import serving
 

@@ -50,7 +50,7 @@ def test_no_traceback(caveau: Runner, monkeypatch: pytest.MonkeyPatch, command: 
 
 
 def test_an_oversized_response_is_rejected(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.cli.transport.MAX_BODY_BYTES", 10)
+    monkeypatch.setattr("caveau.cli.http.transport.MAX_BODY_BYTES", 10)
     with serving(StubResponse(200, b"x" * 11)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         result = caveau("read", "a")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.client import Client, ClientError
-from caveau.cli.client_settings import Settings
+from caveau.cli.http.client import Client, ClientError
+from caveau.cli.http.settings import Settings
+from caveau.cli.http.transport import parse_address
 from caveau.cli.oidc_login import log_in
-from caveau.cli.transport import parse_address
 
 
 class Stub(Client):

@@ -543,9 +543,9 @@ ODD = {
 
 def prepare(server: Server) -> None:
     """Seed the server with mounts, a user, secrets and a policy."""
-    from caveau.cli import transport
-    from caveau.cli.client import Client
-    from caveau.cli.client_settings import Settings
+    from caveau.cli.http import transport
+    from caveau.cli.http.client import Client
+    from caveau.cli.http.settings import Settings
 
     client = Client(Settings(transport.parse_address(server.address), token=server.token))
     for name in ("kv1", "mine-who"):

@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from caveau.tests.cli.setup.machine import Machine
+from caveau.tests.installer.machine import Machine
 
 pytestmark = pytest.mark.peer
 

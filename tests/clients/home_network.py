@@ -14,9 +14,9 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from caveau.cli.client import Client, ClientError
-from caveau.cli.setup.local_server import LocalServer
-from caveau.cli.setup.site import Site
+from caveau.cli.http.client import Client, ClientError
+from caveau.installer.local_server import LocalServer
+from caveau.installer.site import Site
 from caveau.tests.clients.conftest import run
 from caveau.tests.support.databases import run_process
 from caveau.tests.support.forked import Forked

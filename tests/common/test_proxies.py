@@ -1,4 +1,4 @@
-"""All HTTP clients follow one proxy rule. ``tests/cli/test_proxy.py`` has the forms of ``NO_PROXY``."""
+"""All HTTP clients follow one proxy rule. ``tests/cli/http/test_proxy.py`` has the forms of ``NO_PROXY``."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from caveau.storage.repair.raft_files import StatePosition
+from caveau.storage.damage.raft_files import StatePosition
 from caveau.tests.support.peers import CAVEAU, _start_process, bao_binary, caveau_after
 from caveau.tests.support.waiting import NeverTrueError, until
 

@@ -8,7 +8,7 @@ from copy import copy
 from http.client import HTTPConnection
 
 import pytest
-from caveau.tests.storage.repair.stores import flip, overwrite
+from caveau.tests.storage.damage.stores import flip, overwrite
 from caveau.tests.support.waiting import until
 
 from .deployment import TOKEN, Deployment

@@ -7,10 +7,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from caveau.server.repair.stopped.keys import Credentials
-from caveau.server.repair.stopped.run import Request, repair
-from caveau.storage.repair.location import Location
-from caveau.tests.storage.repair.stores import overwrite
+from caveau.server.damage.stopped.keys import Credentials
+from caveau.server.damage.stopped.run import Request, repair
+from caveau.storage.location import Location
+from caveau.tests.storage.damage.stores import overwrite
 from caveau.tests.support.peers import caveau_after
 from caveau.tests.support.waiting import until
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
-    "agent", "cli", "framework", "server", "storage", "auth", "engines", "common", "delivery",
+    "agent", "cli", "framework", "server", "storage", "auth", "engines", "common", "delivery", "installer", "copying",
 )  # fmt: skip
 
 

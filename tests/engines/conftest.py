@@ -12,8 +12,8 @@ from caveau.framework.engine import Context, Engine
 from caveau.framework.formats.jsontext import dumps, loads
 from caveau.framework.messages import Request, Response
 from caveau.storage.inmem import InmemStore
-from caveau.storage.prefix import PrefixView
-from caveau.storage.store import Store
+from caveau.storage.transactions.prefix import PrefixView
+from caveau.storage.transactions.store import Store
 from caveau.tests.server.harness import Server
 
 

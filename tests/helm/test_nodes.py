@@ -41,7 +41,7 @@ pod.SERVICE_ACCOUNT_DIRECTORY = Path(sys.argv.pop(1))
 registration._PROPAGATION_SECONDS = 60.0
 if sys.argv[1] == "server":
     sys.exit(main(sys.argv[1:]))
-runpy.run_module("caveau.cli.setup.chart_hook", run_name="__main__")
+runpy.run_module("caveau.installer.chart_hook", run_name="__main__")
 """
 
 

@@ -7,9 +7,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock, patch
 
-from caveau.cli.setup import snapshot as setup
-from caveau.cli.setup.site import Site
 from caveau.framework.concurrency.tasks import cancel_and_wait
+from caveau.installer import snapshot as setup
+from caveau.installer.site import Site
 from caveau.server.clock.server_clock import ServerClock
 from caveau.server.config import check, load
 from caveau.server.process.process import _Process

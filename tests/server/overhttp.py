@@ -10,9 +10,9 @@ from typing import Any
 
 import orjson
 from caveau.server.config import ListenerConfig
+from caveau.server.http.edge.access_log import build_handler
+from caveau.server.http.edge.edge import Edge
 from caveau.server.http.listeners import Listener
-from caveau.server.process.edge.access_log import build_handler
-from caveau.server.process.edge.edge import Edge
 from caveau.tests.server.harness import Server
 
 

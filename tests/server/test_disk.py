@@ -13,7 +13,7 @@ from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.seal.init import initialize
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 
 PLANTED = "planted-secret-value-0123456789"
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from caveau.tests.cli.setup.machine import TIMEOUT_SECONDS, Machine
+from caveau.tests.installer.machine import TIMEOUT_SECONDS, Machine
 from caveau.tests.support.waiting import until
 
 _START_TIMEOUT_SECONDS = 120

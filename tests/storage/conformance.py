@@ -11,10 +11,11 @@ import random
 import pytest
 from caveau.common.errors import StoreError
 from caveau.framework.storage import ListsKeys, Physical
-from caveau.storage import prefix_deletion, walk
-from caveau.storage.store import Store
+from caveau.storage.physical import walk
+from caveau.storage.transactions import prefix_deletion
+from caveau.storage.transactions.store import Store
 
-from .store.held import ReversingCipher
+from .transactions.held import ReversingCipher
 
 NAMES = ["a", "b", "a-", "a0", "ab", "é", "é0", "日本", "\U0001f600", "~", " ", "a b", "%", "A", "nul\0"]
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from caveau.common.errors import StoreError
-from caveau.storage.barrier import Barrier, CorruptEntry
+from caveau.storage.encryption.barrier import Barrier, CorruptEntry
 from caveau.storage.inmem import InmemStore
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 
 ROOT_KEY = bytes(32)
 

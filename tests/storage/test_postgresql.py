@@ -13,7 +13,7 @@ import pytest
 from caveau.common.errors import InvalidRequest, OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
 from caveau.storage.postgresql import store as store_module
 from caveau.storage.postgresql.store import PostgresqlStore
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 from caveau.tests.storage.doubles import PlainCipher
 from caveau.tests.support.postgresql import Cluster
 from caveau.tests.support.waiting import eventually

@@ -18,8 +18,8 @@ from caveau.common.host.optional_packages import MissingExtra
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
 from caveau.framework.stored_record import LATER
-from caveau.server.access.requests.control_group import Approval, Factor
-from caveau.server.access.requests.quotas import KINDS as QUOTAS
+from caveau.server.access.approvals.control_group import Approval, Factor
+from caveau.server.access.quotas.quotas import KINDS as QUOTAS
 from caveau.server.identity.store.mfa_records import METHOD_TYPES as METHODS
 from caveau.tests.support.released import NEWEST, installed
 

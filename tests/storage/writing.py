@@ -11,7 +11,7 @@ from caveau.common.errors import StoreError
 from caveau.framework.storage import Physical
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 
 KEYS_PER_BATCH = 4  # per batch, each in a different folder so that they are on different pages
 

@@ -7,13 +7,13 @@ import pkgutil
 from importlib import import_module
 
 _PACKAGES = (
-    "caveau.server", "caveau.storage.raft", "caveau.storage.repair", "caveau.storage.snapshots",
+    "caveau.server", "caveau.storage.raft", "caveau.storage.damage", "caveau.storage.snapshots",
     "caveau.engines.kv", "caveau.engines.transit", "caveau.auth.approle",
 )  # fmt: skip
 _MODULES = (
     "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
     "caveau.cli.help", "caveau.cli.main", "caveau.cli.server", "caveau.cli.token_store", "caveau.cli.tree",
-    "caveau.engines.cubbyhole", "caveau.engines.pki", "caveau.storage.inmem", "caveau.storage.sqlite",
+    "caveau.engines.cubbyhole", "caveau.engines.pki", "caveau.storage.inmem", "caveau.storage.sqlite.store",
     "caveau.tests.support.quick_passwords",
 )  # fmt: skip
 

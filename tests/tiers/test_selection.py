@@ -33,7 +33,7 @@ def test_a_folder_without_a_quick_file_gets_its_cheapest_one_that_needs_no_peer(
     ("engines/kv/data.py", "engines/kv/test_data.py", "engines/pki/test_der.py"),
     ("auth/jwt/deleted.py", "auth/test_jwt.py", "engines/kv/test_data.py"),
     ("ui/src/main.tsx", "clients/every_page/test_forms.py", "test_packaging.py"),
-    ("tests/cli/setup/wheel.py", "delivery/sync/test_service.py", "engines/kv/test_data.py"),
+    ("tests/installer/wheel.py", "delivery/sync/test_service.py", "engines/kv/test_data.py"),
     ("tests/engines/conftest.py", "engines/kv/test_data.py", "common/test_durations.py"),
     ("tests/clients/every_page/probe.js", "clients/every_page/test_forms.py", "clients/test_raft.py"),
     ("tests/common/test_durations.py", "common/test_durations.py", "common/test_clock.py"),

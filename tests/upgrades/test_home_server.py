@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from caveau import __version__
-from caveau.tests.cli.setup.test_recovery import Home
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer, served_certificate
+from caveau.tests.installer.test_recovery import Home
 from caveau.tests.support.peers import CAVEAU, free_port
 from caveau.tests.support.released import V0_2, python
 

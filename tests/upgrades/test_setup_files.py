@@ -1,8 +1,8 @@
 """What ``sudo caveau setup`` does with the files of a server that an earlier release has set up."""
 
 import pytest
-from caveau.tests.cli.setup.machine import Machine
-from caveau.tests.cli.setup.test_setup import CAVEAU
+from caveau.tests.installer.machine import Machine
+from caveau.tests.installer.test_setup import CAVEAU
 from caveau.tests.support import released
 
 pytestmark = [pytest.mark.long, pytest.mark.peer]

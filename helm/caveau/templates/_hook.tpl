@@ -31,7 +31,7 @@ image. That is safe only if Helm sees the cluster, where even an empty list has 
 {{- toJson (uniq $names) }}
 {{- end }}
 
-{{/* The argument of the hook: see cli/setup/chart_hook.py. */}}
+{{/* The argument of the hook: see installer/chart_hook.py. */}}
 {{- define "caveau.hookPlan" -}}
 {{- $short := include "caveau.fullname" . }}
 {{- $names := concat (include "caveau.hostNames" . | fromJsonArray) (list "127.0.0.1" "::1") }}
@@ -74,7 +74,7 @@ spec:
     - name: hook
       image: {{ include "caveau.image" . | quote }}
       imagePullPolicy: {{ default .Values.image.pullPolicy $server.image.pullPolicy }}
-      command: [python, -I, -m, caveau.cli.setup.chart_hook]
+      command: [python, -I, -m, caveau.installer.chart_hook]
       args: [{{ include "caveau.hookPlan" . | quote }}]
       workingDir: /
       terminationMessagePolicy: FallbackToLogsOnError

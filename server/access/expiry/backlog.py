@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from ....common.errors import Sealed, StorageDamaged, StoreError
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....storage.store import MAX_ATTEMPTS, Store, Transaction
+from ....storage.transactions.store import MAX_ATTEMPTS, Store, Transaction
 from .expiry_index import DueEntry, ExpiryHandler
 
 _log = logging.getLogger("caveau.server.expiry")

@@ -18,7 +18,7 @@ from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import wait_at_most
 from ....framework.storage import View
-from ....storage.store import Store, Transaction
+from ....storage.transactions.store import Store, Transaction
 from .backlog import Backlog
 from .expiry_index import DueEntry, ExpiryHandler, ExpiryIndex, entry_key, expiry_prefix
 

@@ -19,8 +19,8 @@ from ....common.clock import Clock
 from ....common.records import record_class
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store, Transaction
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import Store, Transaction
+from ....storage.transactions.transaction import on_commit
 from ...mounts.layout import ROOT
 
 ExpiryHandler = Callable[[Transaction, str], Awaitable[None]]

@@ -18,8 +18,8 @@ from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import shield
 from ....framework.storage import View
-from ....storage.store import Store
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import Store
+from ....storage.transactions.transaction import on_commit
 
 PAGE_SIZE = 256
 

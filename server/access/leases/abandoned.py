@@ -17,7 +17,7 @@ from ....common.errors import CaveauError, InvalidRequest
 from ....framework.batches import in_batches
 from ....framework.problems import AdvanceNotice
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store
+from ....storage.transactions.store import Store
 from ...mounts.layout import Namespace
 from ..expiry.lease_index import escape
 from .lease import LeaseEntry, account_name

@@ -23,9 +23,9 @@ from ....framework.listing import list_recursive
 from ....framework.problems import Job
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.prefix import PrefixView
-from ....storage.store import MAX_ATTEMPTS as RERUNS
-from ....storage.store import Store, Transaction
+from ....storage.transactions.prefix import PrefixView
+from ....storage.transactions.store import MAX_ATTEMPTS as RERUNS
+from ....storage.transactions.store import Store, Transaction
 from ...mounts.layout import Namespace, token_namespace_prefix
 from ...mounts.mounts import Mount, Router
 from ..expiry.expiry import Expiry

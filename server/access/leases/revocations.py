@@ -24,18 +24,15 @@ from ....framework.concurrency.tasks import NamedLocks
 from ....framework.metrics import Timing
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import IntactView, is_stored
-from ....storage.store import MAX_ATTEMPTS as RERUNS
-from ....storage.store import Store, Transaction
-from ....storage.transaction import begin_revocation, on_commit
+from ....storage.transactions.store import MAX_ATTEMPTS as RERUNS
+from ....storage.transactions.store import Store, Transaction
+from ....storage.transactions.transaction import begin_revocation, on_commit
 from ...mounts.layout import Namespace, token_namespace_prefix
 from ...mounts.mounts import Router
 from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
-from ..tokens.entry import CUTOFFS
-from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
-from .abandoned import abandoned_key, abandoned_record, report_abandoned
-from .held import (
+from ..held import (
     LEASES_MAY_REMAIN,
     LEASES_REMAIN,
     LeaseOwners,
@@ -43,6 +40,9 @@ from .held import (
     note_background_revocation,
     note_lease_owners,
 )
+from ..tokens.entry import CUTOFFS
+from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
+from .abandoned import abandoned_key, abandoned_record, report_abandoned
 from .lease import (
     DAY_SECONDS,
     EXTERNAL_TIMEOUT_SECONDS,

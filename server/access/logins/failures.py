@@ -6,7 +6,7 @@ from typing import Final
 
 from ....common.clock import Clock, Moment
 from ....common.records import record_class
-from ....storage.store import Store
+from ....storage.transactions.store import Store
 from ...config.model import UserLockoutConfig
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Router

@@ -24,8 +24,8 @@ from ....common.errors import InvalidCredentials, PermissionDenied, StoreError, 
 from ....framework import Auth, Response
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import Store
+from ....storage.transactions.transaction import on_commit
 from ...config.model import UserLockoutConfig
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount

@@ -16,14 +16,14 @@ from ....framework.accounts import AssignsPolicies
 from ....framework.metrics import Counter, Metrics
 from ....framework.toolkit.hosted import HostedEngine
 from ....framework.toolkit.limits import min_limit
-from ....storage.prefix import PrefixView
-from ....storage.transaction import mark_as_login
+from ....storage.transactions.prefix import PrefixView
+from ....storage.transactions.transaction import mark_as_login
 from ..expiry.ttl import Lifetime, calculate_ttl
+from ..namespaces.routing import Routing
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..policy.subject import Subject, Subjects
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
-from ..requests.routing import Routing
 from ..tokens.entry import ACCOUNT, ALIAS_METADATA, BROWSER, LOGIN, MFA, MOUNT, TokenEntry, login_key
 from ..tokens.tokens import TokenStore
 from .browser import describe_browser

@@ -16,9 +16,9 @@ from ....framework.messages import tidying
 from ....framework.metrics import Metrics
 from ....framework.toolkit.limits import min_limit
 from ....framework.wire import SECONDS, Wire, parse_token
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ..expiry.ttl import calculate_ttl
-from ..requests.handler_checks import uses_sudo
+from ..handler_checks import uses_sudo
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
 from ..tokens import adopted

@@ -16,13 +16,13 @@ from ....framework.wire import DURATION_TEXT, PAIRS, STRINGS, parse_duration, wh
 from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..expiry.ttl import Lifetime, calculate_ttl
+from ..handler_checks import uses_sudo
+from ..namespaces.routing import Routing
 from ..policy.policies import RESERVED_POLICIES, PolicyStore, normalize_policy_names
 from ..policy.subject import Subject, Subjects
-from ..requests.handler_checks import uses_sudo
+from ..quotas.enforcement import QuotaEnforcer
 from ..requests.privileged import root_view
-from ..requests.quota_enforcement import QuotaEnforcer
 from ..requests.request import CoreRequest
-from ..requests.routing import Routing
 from ..tokens.entry import ALIAS_METADATA, ANCESTOR_POLICIES, CREATOR, ORIGIN
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry, TokenStore
 from .logins import Logins, build_auth_response, token_type

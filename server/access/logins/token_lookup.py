@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ....common.errors import MultipleErrors, PermissionDenied
+from ..namespaces.routing import Routing
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
-from ..requests.routing import Routing
 from ..requests.subrequests import is_allowed_in_namespace
 from ..tokens.tokens import TokenEntry, TokenStore
 

@@ -18,7 +18,7 @@ from ....framework.metrics import Timing
 from ....framework.recent_cache import IDLE_SECONDS, SHORT_IDLE_SECONDS, RecentCache
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store, Transaction, Watch, unchanged
+from ....storage.transactions.store import Store, Transaction, Watch, unchanged
 from ...mounts.layout import AMBIGUOUS_POLICIES, ROOT
 from ...mounts.mounts import Router
 from ..expiry.expiry_index import ExpiryIndex, is_due

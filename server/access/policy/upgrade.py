@@ -19,7 +19,7 @@ import orjson
 
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store, Transaction
+from ....storage.transactions.store import Store, Transaction
 from ...mounts.layout import AMBIGUOUS_POLICIES, Namespace
 from ..expiry.lease_index import unescape
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from ....framework.storage import ReadView, View
-from ....storage.prefix_deletion import delete_prefix
-from ....storage.restricted import RestrictedView
-from ....storage.store import Store
+from ....storage.transactions.prefix_deletion import delete_prefix
+from ....storage.transactions.restricted import RestrictedView
+from ....storage.transactions.store import Store
 from ..expiry.expiry import Expiry
 from .privileged import root_view
 from .request import CoreRequest

@@ -9,8 +9,8 @@ from typing import Any
 
 from ....framework import Request, View
 from ...mounts.route_groups import route_method
+from ..namespaces.routing import Routing
 from .request import CoreRequest, ParentRequest
-from .routing import Routing
 
 
 def root_view(req: CoreRequest | ParentRequest) -> View:

@@ -11,7 +11,7 @@ from ....common.errors import PermissionDenied, PreconditionFailed
 from ....framework import Request, Response, View
 from ....framework.messages import Handler, Trial
 from ....framework.trials import wants_advice
-from ....storage.transaction import on_commit
+from ....storage.transactions.transaction import on_commit
 from ...mounts.mounts import Mount
 from ...mounts.path_names import PathName
 from ..tokens.tokens import TokenEntry
@@ -19,8 +19,8 @@ from ..tokens.tokens import TokenEntry
 if TYPE_CHECKING:
     from ...mounts.layout import Namespace
     from ...telemetry.tracing import RequestSpan
+    from ..namespaces.routing import Routing
     from ..policy import ACL, Decision, Factor
-    from .routing import Routing
 
 IF_NONE_MATCH: Final = "If-None-Match"
 T = TypeVar("T")

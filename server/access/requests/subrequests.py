@@ -13,7 +13,7 @@ from typing import Any, Final
 from ....common.errors import PermissionDenied
 from ....framework import Request, Response
 from ....framework.messages import NOTHING, Caller, Handler
-from ....storage.restricted import RestrictedView
+from ....storage.transactions.restricted import RestrictedView
 from ...mounts.canonical import path_problem, resolve_by_route
 from ...mounts.mounts import Mount, Router
 from ..policy import Decision

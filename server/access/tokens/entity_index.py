@@ -21,8 +21,8 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import IntactView, get_intact, is_stored
 from ....storage.health import StorageHealth
-from ....storage.store import Store
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import Store
+from ....storage.transactions.transaction import on_commit
 from ...mounts.layout import ENTITY_INDEX_KEY, token_namespace_prefix
 from .entry import TokenEntry
 

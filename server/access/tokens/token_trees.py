@@ -21,11 +21,11 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.metrics import Timing
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import MAX_ATTEMPTS, Store, Transaction
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import MAX_ATTEMPTS, Store, Transaction
+from ....storage.transactions.transaction import on_commit
 from ...mounts.layout import ROOT, Namespace
 from ..expiry.lease_index import escape, unescape
-from ..leases.held import note_background_revocation
+from ..held import note_background_revocation
 from .entry import CUTOFFS, ROOT_PATH, TokenEntry
 
 FRONTIER_PREFIX = f"{ROOT.prefix}sys/token/ending/"

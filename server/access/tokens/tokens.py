@@ -30,9 +30,9 @@ from ....framework.recent_cache import SHORT_IDLE_SECONDS
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import check_known
 from ....framework.toolkit.intact_reads import is_stored
-from ....storage.barrier import Barrier
-from ....storage.prefix_deletion import delete_prefix
-from ....storage.store import Store, Transaction
+from ....storage.encryption.barrier import Barrier
+from ....storage.transactions.prefix_deletion import delete_prefix
+from ....storage.transactions.store import Store, Transaction
 from ...mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
 from ..expiry.expiry_index import ExpiryIndex
 from ..expiry.lease_index import LeaseIndexes

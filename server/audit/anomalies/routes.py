@@ -14,8 +14,8 @@ from typing import Annotated, Any, Final
 from ....common.clock import rfc3339
 from ....common.errors import InvalidRequest
 from ....framework import Field, NoParams, Params, read
+from ...access.namespaces.routing import RoutingTable
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import RoutingTable
 from ...access.requests.subrequests import is_allowed_in_namespace
 from ...mounts.layout import ROOT
 from ...mounts.route_groups import RouteGroup

@@ -21,7 +21,7 @@ from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.metrics import Metrics, value
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store, Transaction
+from ....storage.transactions.store import Store, Transaction
 from ...config.model import AnomalyDetectionConfig
 from .access import Access
 from .detector import Detector, Finding

@@ -15,9 +15,9 @@ from typing import Final
 
 from ....common.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
 from ....framework.concurrency import tasks
-from ....storage.store import MAX_ATTEMPTS
-from ...access.requests.wrapping import CONTROL_POLICY
+from ....storage.transactions.store import MAX_ATTEMPTS
 from ...access.tokens.entry import ROOT_POLICY, WRAPPING_POLICY, TokenEntry
+from ...access.wrapping.wrapping import CONTROL_POLICY
 from ...mounts.layout import ROOT, Namespace
 from ...namespaces.namespaces import Namespaces
 from . import ledger

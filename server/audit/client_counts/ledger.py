@@ -18,8 +18,8 @@ from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord
-from ....storage.prefix_deletion import DELETE_BATCH_SIZE
-from ....storage.store import MAX_ATTEMPTS, Store
+from ....storage.transactions.prefix_deletion import DELETE_BATCH_SIZE
+from ....storage.transactions.store import MAX_ATTEMPTS, Store
 
 Month = str
 """A calendar month in UTC, such as ``2026-01``. These strings sort chronologically."""

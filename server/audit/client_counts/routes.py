@@ -16,9 +16,9 @@ from ....common.clock import rfc3339
 from ....common.errors import InvalidRequest
 from ....framework import Field, NoParams, Params, Response, read, update
 from ....framework.wire import INT, MOMENT
+from ...access.namespaces.routing import RoutingTable
 from ...access.requests.area import Area
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import RoutingTable
 from ...access.requests.subrequests import is_allowed_in_namespace
 from ...config.settings import Setting
 from ...identity.store.records import Entity

@@ -16,8 +16,8 @@ from ....common.errors import CaveauError, NotActive, Sealed
 from ....framework.clients.http_client import HttpClient, TransportError
 from ....framework.concurrency.tasks import wait_at_most
 from ....framework.toolkit.intact_reads import get_intact
+from ...access.namespaces.tree import NamespaceTree
 from ...access.requests.area import Area
-from ...access.requests.namespace_tree import NamespaceTree
 from ...mounts.layout import ROOT, Namespace
 from ...namespaces.events import Event
 from ..subscription import EventSelector

@@ -14,7 +14,7 @@ from ....common.errors import PermissionDenied
 from ....framework.accounts import AssignsPolicies, IssuedInternal
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ...access.policy.policies import normalize_policy_names
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest

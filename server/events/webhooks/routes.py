@@ -12,8 +12,8 @@ from ....framework import Field, Params, Response, delete, list_, read, update
 from ....framework.clients.probe import probe
 from ....framework.messages import Trial
 from ....framework.params import PageParams
+from ...access.handler_checks import uses_sudo
 from ...access.requests.area import Area
-from ...access.requests.handler_checks import uses_sudo
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import random_id
 from ...mounts.route_groups import RouteGroup

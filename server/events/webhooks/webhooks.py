@@ -24,9 +24,9 @@ from ....framework.messages import Advice
 from ....framework.problems import Problems
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.transaction import on_commit
+from ....storage.transactions.transaction import on_commit
+from ...access.namespaces.tree import NamespaceTree
 from ...access.requests.area import Area
-from ...access.requests.namespace_tree import NamespaceTree
 from ...access.requests.request import CoreRequest
 from ...identity.credentials.sessions import manageable_webhooks
 from ...mounts.layout import ROOT, Namespace

@@ -11,7 +11,7 @@ from ....common.errors import StorageDamaged
 from ....common.records import record_class
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.store import MAX_ATTEMPTS, Store
+from ....storage.transactions.store import MAX_ATTEMPTS, Store
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import UNKNOWN_LOGIN, login_key

@@ -14,8 +14,8 @@ from ....common.errors import StorageDamaged
 from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import View
-from ....storage.prefix_deletion import delete_prefix
-from ....storage.store import MAX_ATTEMPTS, Store
+from ....storage.transactions.prefix_deletion import delete_prefix
+from ....storage.transactions.store import MAX_ATTEMPTS, Store
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests

@@ -7,8 +7,8 @@ from typing import Final, cast
 
 from ....common.errors import StorageDamaged
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.prefix import PrefixView
-from ....storage.store import Store
+from ....storage.transactions.prefix import PrefixView
+from ....storage.transactions.store import Store
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount

@@ -10,8 +10,8 @@ from enum import Enum
 from typing import Final
 
 from ....common.records import record_class
-from ....storage.prefix_deletion import delete_prefix
-from ....storage.store import Store
+from ....storage.transactions.prefix_deletion import delete_prefix
+from ....storage.transactions.store import Store
 from ...access.tokens.join_tokens import JOIN_TOKEN_PREFIX
 from ...access.tokens.tokens import TokenStore
 from ...mounts.layout import MACHINE_CERTIFICATES

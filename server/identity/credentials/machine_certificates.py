@@ -16,7 +16,7 @@ from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ...mounts.layout import MACHINE_CERTIFICATES, Namespace
 from ...mounts.mounts import Mount, Router
 

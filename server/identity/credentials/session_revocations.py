@@ -16,11 +16,11 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import NamedLocks
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import IntactView, get_intact
-from ....storage.store import MAX_ATTEMPTS, Store
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import MAX_ATTEMPTS, Store
+from ....storage.transactions.transaction import on_commit
 from ...access.expiry.expiry import Expiry
 from ...access.expiry.expiry_index import DueEntry
-from ...access.leases.held import note_background_revocation
+from ...access.held import note_background_revocation
 from ...access.leases.lease import LOCKDOWN_TIME_KEY
 from ...access.tokens.entry import GENERATION
 from ...access.tokens.generations import CLEANUP_KIND, CLEANUP_TIME, FIRST, Generation, batch_expiry_key

@@ -21,8 +21,8 @@ from ....common.errors import DamagedEntry, InvalidRequest, PermissionDenied
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.store import Store
-from ...access.leases.held import note_background_revocation
+from ....storage.transactions.store import Store
+from ...access.held import note_background_revocation
 from ...access.leases.leases import Leases
 from ...access.requests.privileged import root_view, with_root_view
 from ...access.requests.request import CoreRequest

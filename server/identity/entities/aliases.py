@@ -11,7 +11,7 @@ from typing import Annotated, Any
 from ....common.errors import InvalidRequest, existing
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.vault_types import custom_metadata_problem
-from ...access.requests.quota_enforcement import forbid_revocation_quota
+from ...access.quotas.enforcement import forbid_revocation_quota
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup

@@ -12,7 +12,7 @@ from ....framework.leniency import vault_would_reject
 from ....framework.toolkit.intact_reads import IntactView
 from ....framework.vault_types import metadata_problem
 from ....framework.wire import ANY_CASE
-from ...access.requests.handler_checks import allows_parameters
+from ...access.handler_checks import allows_parameters
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup

@@ -16,8 +16,8 @@ from ....common.errors import InvalidRequest, NotFound, PermissionDenied
 from ....framework import Request, View
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.toolkit.kv_backend import KvBackend, noop_handler
-from ....storage.prefix import PrefixView
-from ....storage.store import Store
+from ....storage.transactions.prefix import PrefixView
+from ....storage.transactions.store import Store
 from ...access.policy.kv_grants import (
     EDITOR,
     LEVELS,

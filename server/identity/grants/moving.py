@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView
 from ....framework.toolkit.kv_backend import KvBackend
-from ....storage.listing import prefix_end
+from ....storage.physical.listing import prefix_end
 from ...access.policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
 from ...access.policy.samples import OTHER
 from ...access.requests.request import CoreRequest

@@ -10,7 +10,7 @@ from ....common.errors import InvalidRequest, existing
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.toolkit.kv_backend import noop_handler
 from ....framework.wire import LOWER_NAME
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests

@@ -16,8 +16,8 @@ from ....framework.stored_record import StoredRecord
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView
 from ....framework.toolkit.kv_backend import KvBackend
-from ....storage.prefix import PrefixView
-from ....storage.store import Store
+from ....storage.transactions.prefix import PrefixView
+from ....storage.transactions.store import Store
 from ...mounts.layout import MACHINE_REPORTS, Namespace
 from ...mounts.mounts import Router
 from ..credentials.machine_certificates import CertificateHolder, MachineCertificates, Renewal, holder_key

@@ -22,15 +22,15 @@ from ....framework.messages import Handler
 from ....framework.toolkit.intact_reads import IntactView
 from ....framework.toolkit.kv_backend import noop_handler
 from ....framework.wire import SECONDS
-from ....storage.store import Store
+from ....storage.transactions.store import Store
+from ...access.namespaces.routing import Routing
+from ...access.quotas.enforcement import forbid_revocation_quota
 from ...access.requests.privileged import root_view, transactional
-from ...access.requests.quota_enforcement import forbid_revocation_quota
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import Routing
 from ...access.requests.subrequests import Subrequests
-from ...access.requests.wrapping import Wrapping
 from ...access.tokens.entry import login_key
 from ...access.tokens.tokens import TokenEntry, TokenStore
+from ...access.wrapping.wrapping import Wrapping
 from ...config.public_address import parse_url
 from ...mounts.mounts import Mount
 from ..credentials.credentials import MACHINE_NOTICE, CredentialRevoker

@@ -8,8 +8,8 @@ from typing import Annotated, Any
 from ....common.errors import InvalidRequest, existing
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.leniency import vault_would_reject
+from ...access.namespaces.routing import RoutingTable
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import RoutingTable
 from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..base import list_response

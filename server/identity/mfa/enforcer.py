@@ -7,9 +7,9 @@ import asyncio
 from ....common.errors import DamagedEntry, InvalidRequest
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.prefix_deletion import delete_prefix
-from ....storage.store import Store
-from ...access.requests.namespace_tree import NamespaceTree
+from ....storage.transactions.prefix_deletion import delete_prefix
+from ....storage.transactions.store import Store
+from ...access.namespaces.tree import NamespaceTree
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace

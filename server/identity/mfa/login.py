@@ -17,12 +17,12 @@ from ....common.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ....common.records import record_class
 from ....framework import Auth, Response
 from ....framework.storage import ReadView, View
-from ....storage.store import Store, Transaction
+from ....storage.transactions.store import Store, Transaction
 from ...access.logins.logins import Logins
+from ...access.quotas.enforcement import QuotaEnforcer
 from ...access.requests.privileged import root_view, with_root_view
-from ...access.requests.quota_enforcement import QuotaEnforcer
 from ...access.requests.request import CoreRequest
-from ...access.requests.wrapping import Wrapping, has_content
+from ...access.wrapping.wrapping import Wrapping, has_content
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount, MountEntry, Router
 from ..passkeys.ceremonies import Ceremonies, PasskeyRejected, parse_assertion

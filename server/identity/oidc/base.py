@@ -10,9 +10,9 @@ from ....common.errors import InvalidRequest, NeedsLeader, existing
 from ....framework import Field, NoParams, Params, Response, View, list_, read
 from ....framework.storage import ReadView
 from ....framework.toolkit.folder import Folder
+from ...access.namespaces.routing import RoutingTable
 from ...access.requests.area import Schedule
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import RoutingTable
 from ...mounts.route_groups import RouteGroup
 from ..store.records import Profile
 from ..store.store import IdentityStore

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from ....framework import View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import Store, Transaction
+from ....storage.transactions.store import Store, Transaction
 from ...access.expiry.expiry import Expiry
 from ...mounts.mounts import Router
 from ...mounts.route_groups import own_storage, route_group

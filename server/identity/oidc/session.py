@@ -15,7 +15,7 @@ from ....common.errors import NeedsLeader, PermissionDenied
 from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ...access.policy import ACL, Decision
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest

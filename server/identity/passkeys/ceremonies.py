@@ -17,9 +17,9 @@ import orjson
 from ....common.clock import Clock
 from ....common.errors import InvalidRequest
 from ....common.records import record_class
+from ...access.namespaces.routing import Routing
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import Routing
 from ..store.passkey_records import CONFIG_NAME, Passkey, PasskeyStore, RelyingParty
 from ..store.records import Profile
 from ..store.store import IdentityStore

@@ -23,8 +23,8 @@ from ....framework.problems import AdvanceNotice, Problems
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView, get_intact
-from ....storage.store import Store
-from ....storage.transaction import on_commit
+from ....storage.transactions.store import Store
+from ....storage.transactions.transaction import on_commit
 from ...mounts.layout import Namespace
 from ...version_history import VERSIONS_KEY
 from .records import Entity, name_key

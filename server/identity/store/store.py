@@ -43,9 +43,9 @@ from ....framework.recent_cache import RecentCache
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.restricted import unrestricted
-from ....storage.store import Store, Watch, unchanged
-from ....storage.transaction import on_commit
+from ....storage.transactions.restricted import unrestricted
+from ....storage.transactions.store import Store, Watch, unchanged
+from ....storage.transactions.transaction import on_commit
 from ...access.requests.area import Area
 from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace

@@ -23,11 +23,11 @@ from ....common.errors import (
 )
 from ....framework import Response, update
 from ....framework.toolkit.kv_backend import noop_handler
-from ....storage.store import Store
-from ...access.leases.held import RevocationHeld, forget_lease_owners
+from ....storage.transactions.store import Store
+from ...access.held import RevocationHeld, forget_lease_owners
+from ...access.namespaces.routing import Routing
 from ...access.requests.privileged import with_root_view
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import Routing
 from ...access.requests.subrequests import Subrequests
 from ...access.tokens.entry import login_key
 from ...mounts.route_groups import RouteGroup

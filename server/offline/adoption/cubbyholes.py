@@ -10,7 +10,7 @@ import orjson
 
 from ....framework.adoption import epoch_seconds, seconds
 from ....framework.batches import in_batches
-from ....storage.store import Transaction
+from ....storage.transactions.store import Transaction
 from ...access.tokens.entry import WRAPPING_POLICY
 from ...mounts.layout import cubbyholes_prefix, visited_namespaces_prefix
 from .old_namespace import OldNamespace

@@ -10,7 +10,7 @@ from typing import Any
 from ....common.errors import InvalidRequest
 from ....framework.batches import in_batches
 from ....framework.totp import ALGORITHMS, Totp
-from ....storage.store import Transaction
+from ....storage.transactions.store import Transaction
 from ...identity.base import policy_fields
 from ...identity.store.mfa_records import (
     DuoSettings,

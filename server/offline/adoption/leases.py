@@ -8,7 +8,7 @@ from typing import Any
 
 from ....framework.adoption import epoch_seconds, seconds, skip_on_error
 from ....framework.batches import in_batches
-from ....storage.store import Transaction
+from ....storage.transactions.store import Transaction
 from ...access.leases.lease import DAY_SECONDS, MAX_ERROR_LENGTH, MAX_REVOKE_ATTEMPTS, LeaseEntry
 from ...access.tokens.tokens import TokenEntry
 from ...namespaces.tenant import Tenant

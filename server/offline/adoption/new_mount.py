@@ -9,8 +9,8 @@ import orjson
 
 from ....framework.batches import Batcher
 from ....framework.storage import View
-from ....storage.prefix import PrefixView
-from ....storage.walk import key_batches
+from ....storage.physical.walk import key_batches
+from ....storage.transactions.prefix import PrefixView
 from ...access.expiry.lease_index import escape
 from .old_namespace import OldNamespace
 from .old_server import OldMountData

@@ -11,8 +11,8 @@ from ....framework.adoption import epoch_seconds, seconds
 from ....framework.settings import Settings
 from ....framework.stored_record import tuples
 from ....framework.toolkit.folder import Folder
-from ....storage.prefix import PrefixView
-from ....storage.store import Transaction
+from ....storage.transactions.prefix import PrefixView
+from ....storage.transactions.store import Transaction
 from ...identity.oidc import signing
 from ...identity.oidc.clients import CONFIDENTIAL, PUBLIC
 from ...identity.oidc.records import Assignment, Client, Config, Key, Provider, Role, Scope

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from ....common.records import record_class
 from ....framework.adoption import skip_on_error
 from ....framework.formats.protobuf import Message
-from ....storage.store import Transaction
+from ....storage.transactions.store import Transaction
 from ...namespaces.tenant import Tenant
 from .old_server import OldMountData, OldServer
 from .proto import Bucket

@@ -8,7 +8,7 @@ from typing import Any
 
 from ....common.errors import InvalidRequest
 from ....framework.adoption import epoch_seconds, skip_on_error
-from ....storage.store import Transaction
+from ....storage.transactions.store import Transaction
 from ...access.policy import parse_policy
 from ...access.policy.policies import RESERVED_POLICIES, StoredPolicy
 from .old_namespace import OldNamespace

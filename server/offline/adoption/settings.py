@@ -14,8 +14,8 @@ from ....common.errors import InvalidRequest
 from ....framework.adoption import seconds, skip_on_error
 from ....framework.wire import parse_duration
 from ....plugins import Kind
-from ....storage.store import Transaction
-from ...access.requests.quotas import CONFIG_KEY, GROUPS, LeaseCount, Quota, QuotaConfig, RateLimit
+from ....storage.transactions.store import Transaction
+from ...access.quotas.quotas import CONFIG_KEY, GROUPS, LeaseCount, Quota, QuotaConfig, RateLimit
 from ...cluster.autopilot import SETTINGS_KEY, AutopilotSettings
 from ...http.cors import CORS_KEY, HEADERS, Cors
 from ...http.ui.headers import UI_HEADERS_KEY

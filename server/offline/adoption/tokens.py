@@ -15,9 +15,9 @@ import orjson
 from ....framework.adoption import epoch_seconds, report_unknown, seconds, skip_on_error
 from ....framework.batches import in_batches
 from ...access.logins.token_roles import TOKEN_TYPES, Role
-from ...access.requests.wrapping import CONTROL_POLICY
 from ...access.tokens.adopted import batch_keys, dump_keys
 from ...access.tokens.tokens import ROOT_POLICY, TokenEntry
+from ...access.wrapping.wrapping import CONTROL_POLICY
 from ...namespaces.tenant import Tenant
 from .cubbyholes import CubbyholeMigrator
 from .leases import migrate_leases

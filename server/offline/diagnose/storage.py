@@ -16,13 +16,13 @@ from ....common.errors import CaveauError, InvalidRequest, StoreInUse
 from ....common.host.files import sync
 from ....common.host.paths import exists, is_directory, list_directory
 from ....framework.storage import Physical
-from ....storage.sqlite import SqliteStore
-from ....storage.table import RAFT_STATE_PATTERN, Table
+from ....storage.sqlite.store import SqliteStore
+from ....storage.sqlite_file.table import RAFT_STATE_PATTERN, Table
 from ...access.expiry.lease_index import unescape
 from ...access.policy.upgrade import ADVICE, ambiguous_policies
 from ...config import ConfigError, ServerConfig
+from ...damage.offline import verify_directory
 from ...process.parts import make_seal, make_store
-from ...repair.offline import verify_directory
 from ...snapshots.reader import SnapshotReader
 from .report import ERROR, OK, SKIPPED, WARNING, Check
 

@@ -19,7 +19,7 @@ from ....framework.storage import View
 from ....framework.tls.certificates import alternative_names
 from ....framework.tls.name_constraints import forbidden_names
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...clock.server_clock import ServerClock
 from ...mounts.layout import LISTENER_CERTIFICATES

@@ -14,7 +14,7 @@ import orjson
 
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import IntactView
-from ....storage.prefix import PrefixView
+from ....storage.transactions.prefix import PrefixView
 from ...mounts.layout import LISTENER_CERTIFICATES
 from ...version_history import VERSIONS_KEY
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from ...namespaces.tenant import Tenant
 
 _REPLACEMENT_SUBJECT: Final = re.compile(r"CN=Home CA [\d-]{10} [0-9a-f]{4},OU=caveau setup")  # up to 0.11.0
-_REQUEST: Final = "setup/authority"  # in cli/setup/caveau.hcl
+_REQUEST: Final = "setup/authority"  # in installer/caveau.hcl
 _SUBJECT: Final = "CN=Home CA"
 _BACKDATING_SECONDS: Final = 30, 86400  # depending on the release
 _MAX_INITIALIZATION_SECONDS: Final = 60

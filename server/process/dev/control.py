@@ -46,10 +46,10 @@ from ...apply.api import ApiError
 from ...apply.internal_api import InternalApi
 from ...core import Core
 from ...http.connection import Handler
+from ...http.edge.leniency import report
 from ...http.http_request import HttpRequest
 from ...http.response import HttpResponse
 from ...seal.shares import decode_share
-from ..edge.leniency import report
 from ..os_integration import print_line
 from .dev import DevKeys
 from .faults import Effect, Fault, drop_connection, kv_secret_path, trigger

@@ -12,10 +12,10 @@ from ....common.errors import CaveauError, InvalidRequest
 from ....common.formats.globs import matches
 from ....common.records import record_class
 from ....framework.wire import parse_duration
+from ...http.edge.parsing import parse_query, pop_read_operation
 from ...http.http_request import HttpRequest
 from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse
-from ..edge.parsing import parse_query, pop_read_operation
 
 if TYPE_CHECKING:
     from ...namespaces.namespaces import Namespaces

@@ -11,7 +11,7 @@ import orjson
 
 from ....common.errors import CaveauError, NeedsLeader, StoreError
 from ....framework.storage import Batch
-from ....storage.store import Store
+from ....storage.transactions.store import Store
 
 MAX_REQUEST_BYTES: Final = 1 << 20
 _NOT_FOUND, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of a response; a 4-byte length follows

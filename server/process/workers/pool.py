@@ -68,8 +68,8 @@ class WorkerPool(Events):
 
     def _forwarding_handler(self, listener: Listener) -> tuple[Handler, ListenerConfig]:
         """Return the handler and the configuration for the requests to ``listener`` that workers forward."""
-        from ..edge.access_log import with_dev_checks
-        from ..edge.edge import Edge
+        from ...http.edge.access_log import with_dev_checks
+        from ...http.edge.edge import Edge
 
         config = forwarded_listener_config(listener.config)
         handle = with_dev_checks(Edge(self._core, config).handle, self._core.config, is_forwarded=True)

@@ -21,7 +21,7 @@ from ....common.logs import log_levels
 from ....framework.concurrency import tasks
 from ....framework.metrics import INTERVAL, Metrics
 from ....storage.seals.shamir import ShamirSeal
-from ....storage.store import Store
+from ....storage.transactions.store import Store
 from ... import (
     core,
     unsealed,  # noqa: F401  # once for all workers
@@ -40,9 +40,9 @@ from ...cluster.standby_reloader import StandbyReloader
 from ...config import ListenerConfig, ServerConfig
 from ...config.directives import settings_from_json
 from ...core import Core
+from ...http.edge.access_log import build_handler
+from ...http.edge.edge import RESPONSE_STATUS_METRIC, Edge
 from ...http.listeners import Listener
-from ..edge.access_log import build_handler
-from ..edge.edge import RESPONSE_STATUS_METRIC, Edge
 from ..memory_upkeep import MemoryUpkeep, protect_from_swap
 from .entries import RemoteStorage
 from .relay import Relay

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, cast
 
 from ....common.errors import NeedsLeader, StoreError, Unavailable
 from ....framework import Response
-from ....storage.barrier import KEYRING, CorruptEntry
-from ....storage.store import Store
+from ....storage.encryption.barrier import KEYRING, CorruptEntry
+from ....storage.transactions.store import Store
 from ...access.requests.request import LogicalRequest
 from ...audit import AuditFailed
 from ...cluster.request_forwarder import RequestForwarder

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from ....common.host.files import write_private
 from ....common.host.paths import exists, list_directory
-from ...table import OWN_RAFT_SNAPSHOT_PREFIX
+from ...sqlite_file.table import OWN_RAFT_SNAPSHOT_PREFIX
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
 RETAINED_PATTERN = "[0-9a-f]" * 16 + RETAINED_SUFFIX

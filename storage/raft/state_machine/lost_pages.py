@@ -16,7 +16,7 @@ from .unseal_copy import read_rows
 
 _MAX_ROWS, _MAX_BYTES = 1000, 2 << 20
 """How far back the log is compared. This covers the last two checkpoints, without delaying the startup."""
-_NONCE_END = 17  # see ``storage/barrier.py``
+_NONCE_END = 17  # see ``storage/encryption/barrier.py``
 
 
 def find_outdated_rows(state: sqlite3.Connection, newest_first: Iterable[Entry]) -> dict[str, bytes | None]:

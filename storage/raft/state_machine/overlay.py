@@ -12,9 +12,9 @@ from itertools import filterfalse
 from pathlib import Path
 from threading import Lock
 
-from ...data_file import check_structure
-from ...listing import changes_under, merge_changes
-from ...table import Table
+from ...physical.listing import changes_under, merge_changes
+from ...sqlite_file.data_file import check_structure
+from ...sqlite_file.table import Table
 from .base import Update
 from .writer import Position, Rows
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 
-from ...large_files import IncrementalSyncFile, remove_gradually
-from ...table import connect
+from ...sqlite_file.large_files import IncrementalSyncFile, remove_gradually
+from ...sqlite_file.table import connect
 from ..interface import Configuration
 from ..log import commands
 from . import state_file

@@ -22,11 +22,11 @@ from threading import Event, Lock, RLock
 from ....common.errors import DamagedFile, StoreError
 from ....common.host.files import sync_path
 from ....common.host.paths import exists, list_directory
-from ... import digest
-from ...data_file import StoredRows, begin_reading
-from ...large_files import copy_database
-from ...sqlite_wal import has_wal, wal_path
-from ...table import RAFT_STATE_PATTERN, Table, connect, copy_error, sqlite_store_error
+from ...sqlite_file import digest
+from ...sqlite_file.data_file import StoredRows, begin_reading
+from ...sqlite_file.large_files import copy_database
+from ...sqlite_file.table import RAFT_STATE_PATTERN, Table, connect, copy_error, sqlite_store_error
+from ...sqlite_file.wal import has_wal, wal_path
 from ..interface import Configuration
 from ..log import commands
 from ..log.wal import Entry

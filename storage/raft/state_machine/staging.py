@@ -15,8 +15,8 @@ from pathlib import Path
 from ....common.errors import StoreError
 from ....common.host.files import sync_path
 from ....common.host.paths import exists
-from ...schema import convert
-from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA
+from ...sqlite_file.schema import convert
+from ...sqlite_file.table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA
 from ..interface import Configuration
 from . import state_file
 

@@ -13,9 +13,9 @@ from threading import Thread
 
 from ....common.errors import StoreError
 from ....common.host.files import sync_path
-from ... import digest
-from ...large_files import truncate_and_close
-from ...schema import CREATE, FORMAT, version
+from ...sqlite_file import digest
+from ...sqlite_file.large_files import truncate_and_close
+from ...sqlite_file.schema import CREATE, FORMAT, version
 from ..interface import Configuration
 from ..log import commands
 

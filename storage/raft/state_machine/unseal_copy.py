@@ -22,9 +22,9 @@ import msgpack
 from ....common.host.files import sync_path, write_private
 from ....common.host.paths import list_directory
 from ....common.records import record_class
-from ...digest import undoing_damage
-from ...schema import FORMAT
-from ...seal_keys import KEYRING, STORED_ROOT
+from ...encryption.seal_keys import KEYRING, STORED_ROOT
+from ...sqlite_file.digest import undoing_damage
+from ...sqlite_file.schema import FORMAT
 from ..interface import Configuration
 from ..log import commands
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ....common.errors import DamagedFile, StoreError
-from ... import digest
+from ...sqlite_file import digest
 
 EntryCheck = Callable[[str, bytes], None]
 """Takes the key and the value of an entry, and raises StorageDamaged if they do not belong together."""

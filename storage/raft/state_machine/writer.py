@@ -12,12 +12,12 @@ from pathlib import Path
 
 from ....common.host.files import sync_path
 from ....framework.batches import BATCH_BYTES, row_size
-from ... import digest
-from ...checkpointer import Checkpointer
-from ...large_files import TRUNCATE_STEP_BYTES
-from ...row_ids import use_random_ids
-from ...schema import convert
-from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA, build_insert
+from ...sqlite_file import digest
+from ...sqlite_file.checkpointer import Checkpointer
+from ...sqlite_file.large_files import TRUNCATE_STEP_BYTES
+from ...sqlite_file.row_ids import use_random_ids
+from ...sqlite_file.schema import convert
+from ...sqlite_file.table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA, build_insert
 from . import state_file
 from .state_file import POSITION
 

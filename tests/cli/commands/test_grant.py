@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.client import APIError, Client, response_data
-from caveau.cli.client_settings import Settings
-from caveau.cli.transport import parse_address
+from caveau.cli.http.client import APIError, Client, response_data
+from caveau.cli.http.settings import Settings
+from caveau.cli.http.transport import parse_address
 from caveau.tests.support.peers import caveau_server, vault_server
 
 pytestmark = pytest.mark.peer

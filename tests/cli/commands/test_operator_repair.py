@@ -1,4 +1,4 @@
-"""``operator repair`` with a real server. What it recovers is tested in ``tests/server/repair/stopped``."""
+"""``operator repair`` with a real server. What it recovers is tested in ``tests/server/damage/stopped``."""
 
 import shlex
 import subprocess
@@ -7,8 +7,8 @@ import hvac
 import pytest
 from caveau.cli import terminal
 from caveau.storage.raft.interface import Server
-from caveau.tests.server.repair.stopped.conftest import record_history
-from caveau.tests.storage.repair.stores import ALONE, overwrite, write_raft
+from caveau.tests.server.damage.stopped.conftest import record_history
+from caveau.tests.storage.damage.stores import ALONE, overwrite, write_raft
 from caveau.tests.support.peers import CAVEAU, free_port, server_at
 from caveau.tests.support.waiting import until
 

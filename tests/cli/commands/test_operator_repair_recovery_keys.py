@@ -7,11 +7,11 @@ import pytest
 from caveau.cli import terminal
 from caveau.server.seal.init import initialize
 from caveau.server.seal.root_key import RECOVERY_KEY
-from caveau.storage.repair.location import Location
-from caveau.storage.shamir import combine, split
-from caveau.storage.sqlite_wal import read_only
-from caveau.tests.server.repair.stopped.test_keys import auto_unseal_server, is_accepted
-from caveau.tests.storage.repair.stores import overwrite, write_sqlite
+from caveau.storage.encryption.shamir import combine, split
+from caveau.storage.location import Location
+from caveau.storage.sqlite_file.wal import read_only
+from caveau.tests.server.damage.stopped.test_keys import auto_unseal_server, is_accepted
+from caveau.tests.storage.damage.stores import overwrite, write_sqlite
 
 CONFIG = """
 storage "sqlite" { path = "%s" }

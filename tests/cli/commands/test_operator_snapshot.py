@@ -20,8 +20,8 @@ from caveau.server.config import ServerConfig, load
 from caveau.server.core import Core
 from caveau.server.process.parts import make_seal
 from caveau.server.seal.init import initialize
-from caveau.storage.entry_stream import entry_size
 from caveau.storage.snapshots.archive import archive_chunks
+from caveau.storage.snapshots.entry_stream import entry_size
 from caveau.testing import Server
 from caveau.tests.support.peers import caveau_server_sealed
 

@@ -14,7 +14,7 @@ from caveau.server.core import Core
 from caveau.server.seal.init import initialize
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.server.harness import Server
 from caveau.tests.support.peers import caveau_server_sealed
 

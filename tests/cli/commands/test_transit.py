@@ -7,9 +7,9 @@ import shlex
 from pathlib import Path
 
 import pytest
-from caveau.cli.client import Client
-from caveau.cli.client_settings import Settings
-from caveau.cli.transport import parse_address
+from caveau.cli.http.client import Client
+from caveau.cli.http.settings import Settings
+from caveau.cli.http.transport import parse_address
 from caveau.tests.support.peers import Server
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat

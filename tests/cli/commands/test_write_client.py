@@ -13,8 +13,8 @@ import pytest
 from caveau.cli.command import Command, Lazy
 from caveau.cli.main import main
 from caveau.cli.tree import ROOT
-from caveau.storage.entry_stream import entry_size
 from caveau.storage.snapshots.archive import archive_chunks
+from caveau.storage.snapshots.entry_stream import entry_size
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.tools import find

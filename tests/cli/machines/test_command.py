@@ -12,8 +12,8 @@ from pathlib import Path
 
 import hvac
 import pytest
-from caveau.cli.client import ClientError
 from caveau.cli.errors import CommandError
+from caveau.cli.http.client import ClientError
 from caveau.cli.machines.credentials import MachineCredential, load_credential
 from caveau.cli.machines.join_code import decode_join_code
 from caveau.framework.tls import certificates

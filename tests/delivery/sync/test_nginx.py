@@ -6,8 +6,8 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.tests.cli.setup.machine import TIMEOUT_SECONDS, Machine
 from caveau.tests.delivery.sync.nginx import CONFIG, WIKI, Visitor
+from caveau.tests.installer.machine import TIMEOUT_SECONDS, Machine
 from caveau.tests.support.tools import find, require
 from caveau.tests.support.waiting import until
 

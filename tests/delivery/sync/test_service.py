@@ -4,7 +4,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from caveau.tests.cli.setup.machine import TIMEOUT_SECONDS, Machine
+from caveau.tests.installer.machine import TIMEOUT_SECONDS, Machine
 from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.long

@@ -7,7 +7,7 @@ import hashlib
 
 import pytest
 from caveau.framework.messages import Lease, Request
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.auth.google import WEB
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt_mount

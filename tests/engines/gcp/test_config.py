@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.framework.messages import Intent, Request
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.auth.google import SERVER, WEB
 from caveau.tests.auth.google_iam import google_error
 from caveau.tests.server.leaking import lock_down

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.engines.pki import Pki
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from cryptography import x509
 
 YEAR = 365 * 86400

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.engines.pki import Pki
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from cryptography import x509
 
 from .conftest import PkiMount, certificate

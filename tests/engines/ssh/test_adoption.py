@@ -8,7 +8,7 @@ import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.engines.ssh.keys import encode_private_key, encode_public_key
 from caveau.framework import Lease, Request
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.support.adopting import adopt_mount
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.framework.messages import Lease, Request
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 
 ROLE = {"key_type": "otp", "default_user": "ann", "allowed_users": "bob", "cidr_list": "10.0.0.0/8",
         "exclude_cidr_list": "10.1.0.0/16", "port": 2222}  # fmt: skip

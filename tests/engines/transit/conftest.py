@@ -4,7 +4,7 @@ import base64
 
 import pytest
 from caveau.engines.transit import Transit
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 
 
 class System:

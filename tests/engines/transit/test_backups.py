@@ -123,7 +123,7 @@ async def _store_key(transit, key):
 
 
 async def _save(transit, txn, key):
-    from caveau.storage.prefix import PrefixView
+    from caveau.storage.transactions.prefix import PrefixView
 
     transit.engine.save(PrefixView(txn, "m/"), key)
 

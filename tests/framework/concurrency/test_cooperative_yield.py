@@ -7,8 +7,8 @@ import asyncio
 import pytest
 from caveau.framework.concurrency import cooperative_yield
 from caveau.storage.inmem import InmemStore
-from caveau.storage.store import Store
-from caveau.tests.storage.store.held import ReversingCipher
+from caveau.storage.transactions.store import Store
+from caveau.tests.storage.transactions.held import ReversingCipher
 
 
 @pytest.fixture

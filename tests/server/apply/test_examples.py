@@ -6,8 +6,8 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.cli.setup.configuration import name_constraints
 from caveau.common.errors import PermissionDenied
+from caveau.installer.configuration import name_constraints
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.snapshotting import on_disk
 

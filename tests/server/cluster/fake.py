@@ -13,7 +13,7 @@ from caveau.server.cluster.port import NodeInfo
 from caveau.server.cluster.request_forwarder import FORWARDED_LISTENER
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.process.edge.edge import Edge
+from caveau.server.http.edge.edge import Edge
 from caveau.storage.inmem import InmemStore
 from caveau.storage.raft.interface import Configuration, Listener, NotLeader, Role, Server, Status
 from caveau.storage.seals.shamir import ShamirSeal

@@ -18,12 +18,12 @@ from caveau.server.cluster.cluster import Cluster
 from caveau.server.cluster.settings import JoinTarget
 from caveau.server.cluster.store import ClusterStore
 from caveau.server.config import ListenerConfig, SealConfig, ServerConfig
-from caveau.server.repair.healing import Healer
+from caveau.server.damage.healing import Healer
 from caveau.server.seal.init import initialize
 from caveau.server.seal.unseal import Hooks, SealCore
-from caveau.storage.barrier import Barrier
+from caveau.storage.encryption.barrier import Barrier
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 from caveau.tests.support.waiting import eventually
 
 

@@ -9,10 +9,10 @@ from unittest.mock import patch
 
 import pytest
 from caveau.server.cluster.cluster import Cluster
-from caveau.server.repair import monitor
-from caveau.storage import digest
+from caveau.server.damage import monitor
 from caveau.storage.raft.consensus.damage import Damage
 from caveau.storage.raft.interface import MembershipRefused
+from caveau.storage.sqlite_file import digest
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually
 

@@ -19,8 +19,8 @@ from caveau.common.errors import (
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.cluster.lock_holder import LockHolder
 from caveau.server.cluster.standby_routing import can_standby_handle
-from caveau.server.repair.failover import handle_with_failover
-from caveau.storage.barrier import KEYRING, Barrier, WrongRootKey
+from caveau.server.damage.failover import handle_with_failover
+from caveau.storage.encryption.barrier import KEYRING, Barrier, WrongRootKey
 from caveau.storage.raft.interface import Configuration
 from caveau.tests.server.cluster.fake import Engine, cluster
 from caveau.tests.server.interleaving import run_after

@@ -11,7 +11,7 @@ import pytest
 from caveau.common.errors import StoreError
 from caveau.server.cluster.store import ClusterStore
 from caveau.storage.raft.interface import Server
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.support.waiting import eventually
 
 from .members import cluster

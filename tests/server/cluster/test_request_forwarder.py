@@ -9,10 +9,10 @@ import pytest
 from caveau.common.errors import StoreError, Unavailable
 from caveau.server.cluster.request_forwarder import RequestForwarder
 from caveau.server.config import ListenerConfig
+from caveau.server.http.edge.edge import Edge
 from caveau.server.http.head_cache import HeadCache
 from caveau.server.http.listeners import Listener
 from caveau.server.http.parsing import MAX_HEADERS
-from caveau.server.process.edge.edge import Edge
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import cluster, serving
 from caveau.tests.simulation.plugin import only_real

@@ -15,7 +15,7 @@ from caveau.server.cluster.certificates import CA_KEY
 from caveau.server.cluster.joining import Joiner
 from caveau.server.cluster.rotation import CaRotation, ClusterCa
 from caveau.server.snapshots.records import CONFIG_PREFIX
-from caveau.storage.barrier import KEYRING
+from caveau.storage.encryption.barrier import KEYRING
 from caveau.tests.server.cluster.fake import Node, cluster
 from caveau.tests.support.waiting import eventually
 

@@ -8,12 +8,12 @@ from functools import partial
 
 import pytest
 from caveau.common.errors import DamagedEntry, PermissionDenied
+from caveau.tests.server.damage.test_damaged_entries import repair, verify
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import allow, log_in
 from caveau.tests.server.identity.credentials import test_credentials
 from caveau.tests.server.identity.credentials.test_credentials import ENTITY, FOR_EACH_USER, Event, User, works
 from caveau.tests.server.identity.machines.test_routes import redeem, session
-from caveau.tests.server.repair.test_damaged_entries import repair, verify
 
 server, new_server = test_credentials.server, test_credentials.new_server
 

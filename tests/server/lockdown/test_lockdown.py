@@ -13,11 +13,11 @@ from caveau.server.identity.credentials import credentials
 from caveau.server.seal.init import initialize
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
+from caveau.tests.server.damage import test_damaged_entries as repairs
+from caveau.tests.server.damage.test_links import consent
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.oidc.test_revoke_all import revoke_all
-from caveau.tests.server.repair import test_damaged_entries as repairs
-from caveau.tests.server.repair.test_links import consent
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.server.seal.test_migration import static_seal
 from caveau.tests.server.seal.test_old_keys import LoggingStore

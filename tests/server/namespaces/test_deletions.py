@@ -11,7 +11,7 @@ import pytest
 from caveau.common.errors import NotFound, StoreError
 from caveau.server.namespaces import deletions
 from caveau.server.namespaces.deletions import Deletions
-from caveau.storage import prefix_deletion
+from caveau.storage.transactions import prefix_deletion
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.snapshotting import KINDS, on_disk, put, restore, save, value

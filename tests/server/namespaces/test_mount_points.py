@@ -10,7 +10,7 @@ from caveau.common.errors import DamagedEntry, InvalidRequest, StoreError
 from caveau.server.mounts.layout import ROOT
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.namespaces.mount_points import MountPoints
-from caveau.storage.transaction import Transaction
+from caveau.storage.transactions.transaction import Transaction
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server

@@ -10,8 +10,8 @@ from caveau.common.errors import (
     InvalidRequest,
 )
 from caveau.framework import Request
-from caveau.server.access.requests.quotas import LeaseCount
-from caveau.storage.prefix import PrefixView
+from caveau.server.access.quotas.quotas import LeaseCount
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.leaking import lock_down
 

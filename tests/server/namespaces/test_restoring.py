@@ -7,7 +7,7 @@ import asyncio
 import orjson
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.harness import Server
 
 DAY = 86400

@@ -9,7 +9,7 @@ from caveau.common.errors import (
     CaveauError,
     NotFound,
 )
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.harness import Server
 
 _KEY = "transit/keys/k"

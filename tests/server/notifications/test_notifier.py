@@ -12,9 +12,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from caveau.cli.errors import CommandError
-from caveau.cli.setup.notifications import parse_pasted_url
 from caveau.framework.concurrency.tasks import cancel_and_wait
 from caveau.framework.problems import AdvanceNotice
+from caveau.installer.notifications import parse_pasted_url
 from caveau.server.config import ConfigError, StorageConfig, load
 from caveau.server.config.model import NotifyConfig
 from caveau.server.notifications import notifier
@@ -24,7 +24,7 @@ from caveau.server.notifications.message import Message
 from caveau.server.notifications.notifier import Notifier, notify_of_exit
 from caveau.server.process.kubernetes.api import KubernetesObject
 from caveau.server.process.kubernetes.chart_setup import ChartSetup
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.test_schedule import take_due_snapshots

@@ -15,7 +15,7 @@ from caveau.server.offline import migrate as migration
 from caveau.server.offline.migrate import Plan
 from caveau.server.process.parts import make_store
 from caveau.storage.migration_marker import MARKER_KEY, check_no_migration
-from caveau.storage.walk import key_batches
+from caveau.storage.physical.walk import key_batches
 from caveau.tests.support.postgresql import Cluster
 
 ENTRIES: dict[str, bytes | None] = {

@@ -8,7 +8,7 @@ import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework import Params, Response
 from caveau.framework.params import PageParams
-from caveau.server.access.requests.control_group import NeedsApproval
+from caveau.server.access.approvals.control_group import NeedsApproval
 from caveau.server.access.requests.request import CoreRequest, LogicalRequest, Outcome
 from caveau.server.mounts.layout import visited_namespaces_prefix
 from caveau.server.mounts.path_names import PathName

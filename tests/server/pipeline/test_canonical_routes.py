@@ -12,7 +12,7 @@ import pytest
 from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.framework.routes import captures
 from caveau.server.mounts import plugins
-from caveau.storage.store import Store, Transaction
+from caveau.storage.transactions.store import Store, Transaction
 from caveau.tests.server.harness import Server
 
 for device in plugins.installed("audit"):  # Importing reads files, which tests must not do on the event loop.

@@ -8,7 +8,7 @@ import re
 import pytest
 from caveau.common.errors import CaveauError, InvalidRequest, PermissionDenied, PreconditionFailed
 from caveau.server.mounts import plugins
-from caveau.tests.server.access.requests.test_control_group import People, assert_held, authorize, unwrap
+from caveau.tests.server.access.approvals.test_control_group import People, assert_held, authorize, unwrap
 from caveau.tests.server.harness import Server, SlowStore
 
 NEW = {"If-None-Match": "*"}

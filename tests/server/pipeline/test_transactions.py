@@ -9,8 +9,8 @@ import pytest
 from caveau.common.errors import DamagedEntry, NeedsLeader, PermissionDenied, Sealed
 from caveau.framework import Engine, NoParams, update
 from caveau.server.access.requests.subrequests import Subrequests
+from caveau.server.damage.requests import may_replace
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.repair.requests import may_replace
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import enable
 from caveau.tests.server.identity.accounts import allow
@@ -91,7 +91,7 @@ async def test_a_token_that_expires_before_the_second_attempt_replaces_no_damage
     await server.policy("all", allow("*"))
     token = await server.token(["all"], ttl=60)
     await damage(server, "/wifi")
-    monkeypatch.setattr("caveau.server.repair.requests.may_replace", expire_token)
+    monkeypatch.setattr("caveau.server.damage.requests.may_replace", expire_token)
     with pytest.raises(PermissionDenied):
         await server.call("update", "sys/policies/acl/wifi", {"policy": allow("*")}, token)
     with pytest.raises(DamagedEntry):

@@ -17,7 +17,7 @@ from caveau.server.notifications import notifier
 from caveau.server.process.certificates.renewer import CertificateRenewer
 from caveau.server.seal import rotation
 from caveau.server.sys import usage
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.server.events.webhooks.conftest import HOOK, write
 from caveau.tests.server.events.webhooks.conftest import receiver as receiver
 from caveau.tests.server.harness import Server

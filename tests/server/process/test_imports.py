@@ -13,7 +13,7 @@ from caveau.tests.server.running import ServerProcess, port_of
 UNUSED = """
     aiohttp aiosqlite Crypto cryptography.x509 importlib.metadata jwt psutil pysyncobj sqlalchemy
     caveau.auth caveau.clouds caveau.framework.clients.http_client caveau.framework.help
-    caveau.storage.raft caveau.storage.repair.salvage caveau.storage.snapshots
+    caveau.storage.raft caveau.storage.damage.salvage caveau.storage.snapshots
     caveau.server.audit.entry caveau.server.cluster.leadership caveau.server.events caveau.server.http.ui.files
     caveau.server.identity.grants caveau.server.identity.mfa.login caveau.server.identity.oidc.routes
     caveau.server.identity.passkeys caveau.server.offline caveau.server.process.workers

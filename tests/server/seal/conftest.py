@@ -16,7 +16,7 @@ from caveau.server.seal.generate_root import GenerateRoot
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey
 from caveau.server.seal.unseal import Hooks, SealCore
-from caveau.storage.barrier import Barrier
+from caveau.storage.encryption.barrier import Barrier
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals import Seal, WrongSealKey
 from caveau.storage.seals.group import SealGroup

@@ -3,9 +3,9 @@
 from contextlib import suppress
 
 from caveau.common.errors import StoreError
-from caveau.storage.barrier import KEYRING, Barrier
+from caveau.storage.encryption.barrier import KEYRING, Barrier
+from caveau.storage.encryption.seal_keys import STORED_ROOT
 from caveau.storage.inmem import InmemStore
-from caveau.storage.seal_keys import STORED_ROOT
 from caveau.storage.seals.shamir import ShamirSeal
 
 

@@ -17,7 +17,7 @@ from caveau.server.seal.generate_root import decode_token, to_openbao_format
 from caveau.server.seal.init import init_status, initialize
 from caveau.server.seal.rekey import rotate_status
 from caveau.server.seal.rotation import configure_rotation, key_status, rotate, rotation_config
-from caveau.storage import shamir
+from caveau.storage.encryption import shamir
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.support.peers import BAO_CONFIG, Server, bao_server_sealed, wait_until_auto_unseal_stops

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 from caveau.common.errors import InvalidRequest
-from caveau.storage import handover
-from caveau.storage.barrier import HANDOVER, WrongRootKey
+from caveau.storage.encryption import handover
+from caveau.storage.encryption.barrier import HANDOVER, WrongRootKey
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 

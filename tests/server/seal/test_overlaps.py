@@ -9,7 +9,7 @@ import pytest
 from caveau.common.errors import OutcomeUnknown
 from caveau.server.seal import rotation
 from caveau.server.seal.root_key import STORED_ROOT
-from caveau.storage.barrier import Barrier
+from caveau.storage.encryption.barrier import Barrier
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.interleaving import run_after

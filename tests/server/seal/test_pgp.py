@@ -8,7 +8,7 @@ import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import rotate_status
-from caveau.storage import pgp
+from caveau.storage.encryption import pgp
 
 from .conftest import Node, PgpUser
 

@@ -14,8 +14,8 @@ from caveau.framework.storage import Batch
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey, rotate_status
 from caveau.server.seal.root_key import RECOVERY_KEY, STORED_ROOT
-from caveau.storage import verified_commit
-from caveau.storage.handover import public_key
+from caveau.storage.encryption import verified_commit
+from caveau.storage.encryption.handover import public_key
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.storage.doubles import FailingStore

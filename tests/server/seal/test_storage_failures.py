@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.common.errors import InvalidRequest, StorageDamaged, StoreError, StoreUnreachable
-from caveau.storage.barrier import WrongRootKey
+from caveau.storage.encryption.barrier import WrongRootKey
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.shamir import ShamirSeal

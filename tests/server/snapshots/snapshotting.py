@@ -14,7 +14,7 @@ import orjson
 from caveau.storage.inmem import InmemStore
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.server.harness import Server
 
 KINDS = ("sqlite", "raft")

@@ -4,8 +4,8 @@ import asyncio
 import shutil
 
 import pytest
-from caveau.storage.repair.location import location_of
-from caveau.storage.repair.replacement import REPORT_FILE_NAME, new_damaged_directory
+from caveau.storage.damage.replacement import REPORT_FILE_NAME, new_damaged_directory
+from caveau.storage.location import location_of
 from caveau.tests.server.cluster import test_lockdown as cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.lockdown.test_lockdown import lock_down

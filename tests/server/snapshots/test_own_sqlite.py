@@ -6,9 +6,9 @@ import json
 
 import pytest
 from caveau.server.snapshots import own_sqlite
-from caveau.storage import large_files
-from caveau.storage.seal_keys import STORED_ROOT
-from caveau.tests.storage.repair.stores import flip
+from caveau.storage.encryption.seal_keys import STORED_ROOT
+from caveau.storage.sqlite_file import large_files
+from caveau.tests.storage.damage.stores import flip
 
 from .snapshotting import members, on_disk, put, restore, save
 

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 from caveau.server.snapshots import target
-from caveau.storage.large_files import IncrementalSyncFile
+from caveau.storage.sqlite_file.large_files import IncrementalSyncFile
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.waiting import eventually
 

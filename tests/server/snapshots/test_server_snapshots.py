@@ -27,12 +27,12 @@ from caveau.server.core import Core
 from caveau.server.seal.init import initialize
 from caveau.server.seal.shares import ShareConfig
 from caveau.server.seal.unseal import PendingJoin
-from caveau.storage import barrier as barrier_module
-from caveau.storage.entry_stream import decode_entries, encode_entries
-from caveau.storage.seal_keys import SEAL_CONFIG, STORED_ROOT
+from caveau.storage.encryption import barrier as barrier_module
+from caveau.storage.encryption.seal_keys import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.snapshots.entry_stream import decode_entries, encode_entries
+from caveau.storage.sqlite.store import SqliteStore
 from caveau.tests.server.harness import Server
 from caveau.tests.server.interleaving import run_after
 from caveau.tests.server.overhttp import serving

@@ -6,9 +6,9 @@ import tempfile
 
 import pytest
 from caveau.common.errors import InvalidRequest, RequestTooLarge
-from caveau.server.repair.offline import verify_snapshot_file
+from caveau.server.damage.offline import verify_snapshot_file
+from caveau.tests.server.damage.test_damaged_entries import verify
 from caveau.tests.server.damaging import damage
-from caveau.tests.server.repair.test_damaged_entries import verify
 from caveau.tests.storage.full_disk import small_disk
 
 from .snapshotting import KINDS, leftover_files, on_disk, put, restore, save, value
@@ -20,7 +20,7 @@ SIZE = 200_000
 @pytest.fixture(params=KINDS)
 async def server(request, tmp_path, monkeypatch):
     # An idle store empties its WAL, which would free space on the small disk in the middle of a test.
-    monkeypatch.setattr("caveau.storage.checkpoint_scheduler.IDLE_SECONDS", 86400)
+    monkeypatch.setattr("caveau.storage.sqlite.checkpoint_scheduler.IDLE_SECONDS", 86400)
     async with on_disk(request.param, tmp_path / "data") as server:
         await put(server, "large", os.urandom(SIZE // 2).hex())
         await put(server, "app", "before")

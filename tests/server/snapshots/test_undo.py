@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
+from caveau.storage.encryption.seal_keys import SEAL_CONFIG
+from caveau.storage.location import Location
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.storage.raft.store import RaftStore
-from caveau.storage.repair.location import Location
-from caveau.storage.seal_keys import SEAL_CONFIG
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.full_disk import small_disk

@@ -8,7 +8,7 @@ import orjson
 import pytest
 from caveau.common.errors import PermissionDenied
 from caveau.framework.formats.jsontext import dumps
-from caveau.server.process.edge.rendering import render
+from caveau.server.http.edge.rendering import render
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 

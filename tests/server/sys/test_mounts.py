@@ -21,7 +21,7 @@ from caveau.framework import Response
 from caveau.server.mounts import plugins
 from caveau.server.mounts.mounts import Router
 from caveau.server.sys.mounts import enable_request_bodies
-from caveau.storage.store import Transaction
+from caveau.storage.transactions.store import Transaction
 from caveau.tests.server.harness import Server, SlowStore
 
 

@@ -6,7 +6,7 @@ import contextlib
 
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
-from caveau.server.access.requests.quotas import Quotas
+from caveau.server.access.quotas.quotas import Quotas
 from caveau.server.sys import quotas as quotas_module
 
 RATE = "sys/quotas/rate-limit"

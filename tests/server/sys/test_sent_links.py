@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
-from caveau.server.access.requests import sent_links
+from caveau.server.access.wrapping import sent_links
 from caveau.tests.server.harness import Server
 
 WEEK = 7 * 86_400

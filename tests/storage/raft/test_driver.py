@@ -23,7 +23,7 @@ from caveau.storage.raft.repair import inspect
 from caveau.storage.raft.state_machine.base import Update
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.raft.store import RaftStore
-from caveau.storage.table import Table
+from caveau.storage.sqlite_file.table import Table
 from caveau.tests.simulation.simulation import stalled_disk
 from caveau.tests.support.waiting import eventually
 

@@ -15,7 +15,7 @@ from caveau.common.errors import StoreError
 from caveau.server.mounts import plugins
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals import Seal, WrongSealKey
-from caveau.storage.seals.keeper import KmsSeal
+from caveau.storage.seals.kms import KmsSeal
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.vault_data import decrypt_with_seals
 from caveau.tests.clients.test_auto_unseal import wait_until_active

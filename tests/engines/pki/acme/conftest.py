@@ -10,7 +10,7 @@ import pytest
 from caveau.common.errors import CaveauError
 from caveau.engines.pki import Pki
 from caveau.framework.messages import Request, Response
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64
 from caveau.tests.engines.pki.acme.dns_server import serve_dns
 

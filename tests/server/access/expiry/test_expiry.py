@@ -12,7 +12,7 @@ from caveau.server.access.expiry.expiry import MAX_LANE_WORKERS, Expiry
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.server.clock.server_clock import ServerClock
 from caveau.storage.inmem import InmemStore
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 from caveau.tests.storage.doubles import PlainCipher
 from caveau.tests.support.waiting import eventually
 

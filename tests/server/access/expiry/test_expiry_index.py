@@ -8,7 +8,7 @@ import pytest
 from caveau.common.clock import FakeClock
 from caveau.common.errors import StoreError
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 from caveau.tests.server.harness import Server, SlowStore
 from caveau.tests.storage.doubles import PlainCipher
 

@@ -8,7 +8,7 @@ import pytest
 from caveau.common.errors import StoreError
 from caveau.server.access.expiry.lease_index import LeaseIndex, escape, unescape
 from caveau.storage.inmem import InmemStore
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 from caveau.tests.storage.doubles import PlainCipher
 from hypothesis import given
 from hypothesis import strategies as st

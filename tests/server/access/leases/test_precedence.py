@@ -8,7 +8,7 @@ import pytest
 from caveau.common.errors import PermissionDenied
 from caveau.server.access.tokens.entry import lease_id
 from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX
-from caveau.storage.conflict_queue import QUEUED
+from caveau.storage.transactions.conflict_queue import QUEUED
 from caveau.tests.server.interleaving import run_after
 
 from .test_records import add, inject_conflict, record, token

@@ -2,7 +2,7 @@
 
 import pytest
 from caveau.server.access.requests.area import Area
-from caveau.storage.transaction import on_commit
+from caveau.storage.transactions.transaction import on_commit
 
 
 @pytest.fixture

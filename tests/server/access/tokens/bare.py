@@ -9,9 +9,9 @@ from caveau.server.access.expiry.lease_index import LeaseIndexes
 from caveau.server.access.tokens.tokens import TokenEntry, TokenStore
 from caveau.server.clock.server_clock import ServerClock
 from caveau.server.mounts.layout import Namespace
-from caveau.storage.barrier import Barrier
+from caveau.storage.encryption.barrier import Barrier
 from caveau.storage.inmem import InmemStore
-from caveau.storage.store import Store
+from caveau.storage.transactions.store import Store
 from caveau.tests.storage.doubles import PlainCipher
 
 SALT = bytes(range(32))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.server.access.tokens.entry import lease_id
 from caveau.server.mounts.layout import ROOT
-from caveau.storage.barrier import Barrier
+from caveau.storage.encryption.barrier import Barrier
 from caveau.storage.inmem import InmemStore
 
 from .bare import TEAM, BareTokens

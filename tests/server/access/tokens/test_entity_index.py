@@ -8,10 +8,10 @@ from caveau.common.errors import StoreError
 from caveau.server import version_history
 from caveau.server.access.tokens import entity_index
 from caveau.server.mounts.layout import ENTITY_INDEX_KEY, TOKEN_SALT_KEY
+from caveau.tests.server.damage.test_damaged_entries import repair, verify
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import add_user, log_in
-from caveau.tests.server.repair.test_damaged_entries import repair, verify
 from caveau.tests.server.snapshots.snapshotting import on_disk, restore, save
 from caveau.tests.support.waiting import eventually
 

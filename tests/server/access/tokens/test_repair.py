@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from caveau.tests.server.damage.test_damaged_entries import repair, verify
 from caveau.tests.server.damaging import damage
-from caveau.tests.server.repair.test_damaged_entries import repair, verify
 
 
 async def test_a_child_is_still_revoked_with_its_parent_if_their_link_is_damaged(server):

@@ -8,7 +8,7 @@ import orjson
 import pytest
 from caveau.common.clock import parse_rfc3339
 from caveau.common.errors import InvalidRequest, PermissionDenied
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.harness import Server
 
 ACTIVITY = "sys/internal/counters/activity"

@@ -14,7 +14,7 @@ from caveau.server.events.webhooks import origin
 from caveau.server.events.webhooks.authorization import Owners
 from caveau.server.events.webhooks.webhook import Webhook
 from caveau.server.events.webhooks.webhooks import stored_webhooks
-from caveau.storage.prefix import PrefixView
+from caveau.storage.transactions.prefix import PrefixView
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after

@@ -14,12 +14,12 @@ from caveau.server.access.requests.request import CoreRequest
 from caveau.server.access.tokens.join_tokens import JOIN_TOKEN_PREFIX
 from caveau.server.cluster.admission import create_join_token
 from caveau.server.cluster.proof import parse_token
+from caveau.server.damage.lost_writes import LostWrites
 from caveau.server.identity.credentials import actions, credentials, issued_join_codes
 from caveau.server.identity.credentials.kinds import KINDS, Event
 from caveau.server.mounts.layout import MACHINE_CERTIFICATES
-from caveau.server.repair.lost_writes import LostWrites
-from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
-from caveau.storage.repair.location import Location
+from caveau.storage.damage.alarm import ALARM_FILE_NAME, Alarm
+from caveau.storage.location import Location
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, Provider

@@ -10,7 +10,7 @@ import jwt
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.tokens import mount_generations
-from caveau.server.repair.lost_tokens import revoke_lost_token
+from caveau.server.damage.lost_tokens import revoke_lost_token
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.passkeys.conftest import PasskeyServer

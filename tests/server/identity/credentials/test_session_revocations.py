@@ -12,11 +12,11 @@ from caveau.framework.formats.base64text import encode_urlsafe
 from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.identity.credentials import sessions
 from caveau.server.identity.credentials.session_revocations import SessionRevocations
+from caveau.tests.server.damage.test_damaged_entries import repair, verify
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server, SlowStore
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after
-from caveau.tests.server.repair.test_damaged_entries import repair, verify
 
 ENTITY = "identity/entity/id/"
 EVENTS = {"reset-password": {}, "lost-phone": {}, "offboard": {}, "sessions/revoke": {"all": True}}

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from caveau.server.repair.lost_writes import LostWrites
-from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
-from caveau.storage.repair.location import Location
+from caveau.server.damage.lost_writes import LostWrites
+from caveau.storage.damage.alarm import ALARM_FILE_NAME, Alarm
+from caveau.storage.location import Location
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 

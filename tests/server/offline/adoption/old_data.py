@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from caveau.server.offline.adoption.old_server import OldServer
-from caveau.storage import shamir
+from caveau.storage.encryption import shamir
 from caveau.storage.vault_data import OldBarrier
 from caveau.tests.support.adopting import InMemoryCopy, protobuf, varint
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM

@@ -19,7 +19,7 @@ from caveau.server.offline.diagnose import certificates, run, storage
 from caveau.server.offline.diagnose.report import Check
 from caveau.server.process.dev.certificates import write_certificates
 from caveau.server.process.dev.dev import CERT_FILE, KEY_FILE
-from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite.store import SqliteStore
 
 
 @pytest.fixture(scope="module")

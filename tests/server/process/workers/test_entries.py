@@ -10,8 +10,8 @@ import pytest
 from caveau.common.errors import NeedsLeader, StoreError
 from caveau.server.process.workers.entries import RemoteStorage, serve_storage_requests
 from caveau.storage.inmem import InmemStore
-from caveau.storage.store import Store
-from caveau.tests.storage.store.held import ReversingCipher
+from caveau.storage.transactions.store import Store
+from caveau.tests.storage.transactions.held import ReversingCipher
 
 
 async def test_pending_reads_fail_only_if_the_server_exits():

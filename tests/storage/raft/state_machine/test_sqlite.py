@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 from caveau.common.errors import StoreError
 from caveau.storage.inmem import InmemStore
-from caveau.storage.large_files import TRUNCATE_STEP_BYTES
 from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.state_machine.base import to_updates
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.raft.state_machine.writer import Writer
+from caveau.storage.sqlite_file.large_files import TRUNCATE_STEP_BYTES
 from hypothesis import given
 from hypothesis import strategies as st
 

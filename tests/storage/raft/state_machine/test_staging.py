@@ -15,7 +15,7 @@ from caveau.storage.raft.log.commands import EntryKind
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.state_machine.base import to_updates
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
-from caveau.storage.table import connect
+from caveau.storage.sqlite_file.table import connect
 from caveau.tests.support.waiting import eventually
 
 from ..cluster import cluster

@@ -1,0 +1,1 @@
+"""Approvals, which Vault calls control groups."""

@@ -1,0 +1,1 @@
+"""Quotas on the rate of requests and on the number of leases."""

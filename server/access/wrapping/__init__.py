@@ -1,0 +1,1 @@
+"""Response wrapping, and the one-time links that are built on it."""

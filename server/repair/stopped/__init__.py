@@ -1,5 +1,0 @@
-"""Repairs the damaged storage of a single node while the server is stopped.
-
-``run`` has the steps of ``caveau operator repair``. ``keys`` recovers the keyring, and ``entries`` passes the
-lost entries to ``server/repair/engine.py``. ``storage/repair`` reads and replaces the files.
-"""

@@ -1,0 +1,1 @@
+"""What all backends share: listings, walks, group commits, and the handling of their settings."""

@@ -1,0 +1,1 @@
+"""``storage "sqlite"``: the embedded store of a server without a cluster."""

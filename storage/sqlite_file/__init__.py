@@ -1,0 +1,1 @@
+"""The SQLite file in which both ``sqlite`` and ``raft`` storage keep their entries."""
