@@ -1,7 +1,5 @@
 """The version of this build: the release, and the commit if it runs from a Git checkout."""
 
-from __future__ import annotations
-
 import os
 
 RELEASE = "0.11.0"

@@ -6,8 +6,6 @@
 CI does not use the newest versions, because a new release of a library must not block an unrelated change.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

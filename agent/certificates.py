@@ -1,7 +1,5 @@
 """Finds the certificates of the ``pkiCert`` template function in responses and in rendered files."""
 
-from __future__ import annotations
-
 import base64
 import re
 import ssl

@@ -1,7 +1,5 @@
 """The commands ``caveau agent`` and ``caveau proxy``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

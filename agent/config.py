@@ -1,7 +1,5 @@
 """The agent's configuration classes. Each field declares a directive, as in the server's configuration."""
 
-from __future__ import annotations
-
 import re
 import signal
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Writes rendered templates to their destination files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """Loads Vault Agent configuration files in HCL or JSON, including those that the agent injector writes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

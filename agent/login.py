@@ -1,7 +1,5 @@
 """Auto-auth: logs in, renews the token, writes it to the sinks, and logs in again before it expires."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from json import dumps

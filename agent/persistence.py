@@ -4,8 +4,6 @@ They are stored in one file, encrypted with AES-256-GCM under a key derived from
 random salt. Only agents with the same token can read it, so it is rewritten when Kubernetes rotates the token.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -13,7 +11,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from threading import Event
-from typing import Any
+from typing import Any, override
 
 from ..common.host.files import write_private
 from ..common.logs.logs import values
@@ -95,7 +93,7 @@ class FilePersistence(Persistence):
 
         try:
             self._values = json.loads(_decrypt(self._path.read_bytes(), self._encryption_token))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         except (OSError, ValueError, InvalidTag) as error:
             reason = "it was written with another service account token" if isinstance(error, InvalidTag) else error
@@ -107,6 +105,7 @@ class FilePersistence(Persistence):
         _log.info("restored the cache", extra=values(path=str(self._path), entries=len(self.restored)))
         return True
 
+    @override
     def put(self, name: str, value: Mapping[str, Any]) -> None:
         """Store ``value`` under ``name``, and have the background thread save it to the file. Do nothing if writing is
         disabled.
@@ -115,6 +114,7 @@ class FilePersistence(Persistence):
             self._values[name] = json.dumps(value)
             self._changed.set()
 
+    @override
     def remove(self, name: str) -> None:
         if self._values.pop(name, None) is not None:
             self._changed.set()

@@ -1,7 +1,5 @@
 """The template function ``pkiCert``: issues a certificate, or takes one that still fits from the rendered files."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

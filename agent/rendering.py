@@ -1,7 +1,5 @@
 """Renders templates, and renders them again whenever their secrets change."""
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Callable, Mapping, Sequence

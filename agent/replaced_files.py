@@ -1,7 +1,5 @@
 """Keeps a rendered file whose values the server may have lost, as after a restore, before the agent replaces it."""
 
-from __future__ import annotations
-
 import glob
 import json
 import logging

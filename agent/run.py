@@ -1,7 +1,5 @@
 """The agent process. Each component runs in its own thread, until one of them or a signal stops the agent."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import signal

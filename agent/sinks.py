@@ -1,7 +1,5 @@
 """File sinks, which receive every new token, optionally response-wrapped or encrypted for one reader."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os
@@ -91,7 +89,7 @@ class Sink:
             private_key = X25519PrivateKey.generate()
             local_public = private_key.public_key().public_bytes_raw()
             shared = private_key.exchange(X25519PublicKey.from_public_bytes(peer_public))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise SinkError(f"{self.config.dh_path} does not contain a Curve25519 public key") from None
         if self.config.derive_key:
             first, second = sorted((local_public, peer_public))

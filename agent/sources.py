@@ -1,7 +1,5 @@
 """The data sources of templates: secrets and files. Each is read once for all templates, and kept up to date."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import logging

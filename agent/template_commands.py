@@ -1,7 +1,5 @@
 """Runs the commands of templates whose files have changed."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

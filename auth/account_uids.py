@@ -4,8 +4,6 @@ An account has a random uid, which its tokens record. Tokens from before 0.3.0 h
 account's creation time: such a token belongs to the account if it is the younger one.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from typing import Any, Final

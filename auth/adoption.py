@@ -3,8 +3,6 @@
 Most settings have the same name and format in Caveau, so callers of ``adopt_entry`` only list the exceptions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import fields

@@ -3,13 +3,11 @@
 ``map/users/NAME`` and ``map/teams/NAME`` store the policies of users and teams.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import quote, urlsplit
 
 import orjson
@@ -46,9 +44,11 @@ class _Retries(Retries):
     (docs.github.com/rest/using-the-rest-api/rate-limits-for-the-rest-api).
     """
 
+    @override
     def is_temporary(self, status: int, body: bytes) -> bool:
         return status in (403, 429) and b"rate limit" in body
 
+    @override
     def next_delay(self, status: int, retry_after: str = "", body: bytes = b"") -> float | None:
         return super().next_delay(status, retry_after, body) if retry_after else None
 
@@ -85,6 +85,7 @@ class Config(StoredRole):
     organization_id: Annotated[int, Field("ID of the organization. If omitted, it is looked up in GitHub.")] = 0
     base_url: Annotated[str, Field("URL of the API of a GitHub Enterprise Server.")] = ""
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.organization:
@@ -106,6 +107,7 @@ class Github(ReadableConfig[Config]):
         super().__init__(context)
         self._client = HttpClient()
 
+    @override
     async def cleanup(self) -> None:
         await self._client.close()
 
@@ -163,6 +165,7 @@ class Github(ReadableConfig[Config]):
             raise InvalidRequest("missing token")
         return Response(auth=await self._authenticate(req, p.token.strip()))
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Authenticate again with the GitHub token from the login, and return the new result for the renewal. Raises
         InvalidRequest if the user's policies have changed.

@@ -1,7 +1,5 @@
 """Migrates the configuration and the team and user policy maps of the ``github`` auth method from Vault and OpenBao."""
 
-from __future__ import annotations
-
 from ..framework import Engine
 from ..framework.adoption import NewMount, OldMount, skip_on_error
 from ..framework.wire import COMMA_STRINGS

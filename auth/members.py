@@ -1,7 +1,5 @@
 """Policy mappings (``users/NAME`` and ``groups/NAME``) for auth methods whose users live on an external server."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import field

@@ -1,7 +1,5 @@
 """Computes password hashes in threads: bcrypt, and Argon2id for users who were imported from another system."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence

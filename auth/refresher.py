@@ -1,7 +1,5 @@
 """Background refresh of data that logins need from an external service, such as a JWKS or a CRL."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -16,11 +16,9 @@ Example::
             await self.upsert_role(req, p)
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, cast
+from typing import Annotated, Any, ClassVar, Self, cast, override
 
 import orjson
 
@@ -50,14 +48,17 @@ class StoredRole(Settings):
     """Settings for which an empty string selects the default. Terraform sends one for settings that are not set."""
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a role, including its nested token settings, from its stored JSON."""
         stored = orjson.loads(raw)
         return from_stored(cls, tuples(stored) | {"settings": TokenSettings.load(stored["settings"])})
 
+    @override
     def wire(self) -> dict[str, Any]:
         return self.settings.wire() | Settings.wire(self)
 
+    @override
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         """Return a copy of the role with the parameters of a write request applied; ``data`` is passed on to the token
         settings. An empty string resets a field in ``never_empty`` to its default. Raises InvalidRequest if the result
@@ -71,19 +72,17 @@ class StoredRole(Settings):
         return role
 
 
-R = TypeVar("R", bound=StoredRole)
-
-
 class RoleName(Params):
     name: Annotated[str, Field("Name of the role; not case-sensitive.", LOWER_NAME)]
 
 
-class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Engine, as in other mixins
+class StoredRoles[R: StoredRole](Engine):
     """Endpoints to list, read and delete roles. Subclasses add the write endpoint, whose parameters vary by method."""
 
     stored: ClassVar[type[StoredRole]]
     _role_cache: ClassVar[Memo[Any]]
 
+    @override
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         reject_skipped_overrides(cls, change="upsert_role", role="get_role", role_behind="role_for_token")
@@ -102,6 +101,7 @@ class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Eng
             raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")
         return role
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         return (await self.role_for_token(req.storage, auth)).settings.renewed(auth, whatever_policies=True)
 
@@ -137,7 +137,7 @@ class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Eng
         req.storage.delete(f"role/{p.name}")
 
 
-class PolicyRoles(StoredRoles[R]):
+class PolicyRoles[R: StoredRole](StoredRoles[R]):
     """Roles that alone decide the policies of a login, which records the role's name in ``internal["role"]``.
 
     ``StoredRoles`` cannot assume that, because a plugin may identify its accounts and assign policies in any way.

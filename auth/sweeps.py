@@ -1,7 +1,5 @@
 """Background removal of expired entries (tidy operations)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,12 +1,10 @@
 """The ``userpass`` auth method: login with a username and password stored on this server."""
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from .sdk import (
     LOWER_NAME,
@@ -235,6 +233,7 @@ class Userpass(Engine):
         user = await self._get_user(storage, username)
         return user is not None and user.passkey_only
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the user's current TTLs for a token renewal. Raises InvalidRequest if the user was
         deleted or the user's policies have changed.
@@ -270,6 +269,7 @@ class Userpass(Engine):
             return None
         return user.settings.token_policies
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", "")}
 

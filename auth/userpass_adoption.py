@@ -1,7 +1,5 @@
 """Migrates ``userpass`` users from Vault and OpenBao, which also store passwords as bcrypt hashes."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 
 from ..framework import Engine

@@ -8,8 +8,6 @@
 ``traffic.py`` generates the traffic.
 """
 
-from __future__ import annotations
-
 import argparse
 import resource
 import subprocess

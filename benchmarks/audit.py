@@ -7,8 +7,6 @@ One server is loaded alternately with the device enabled and disabled. Other pro
 so the server's CPU time per request is reported too.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -7,8 +7,6 @@ The slowest read during each operation may take at most 50 ms longer than the sl
 the scheduling delay of an idle thread. If it exceeds a few ms, the machine was too busy for the results to be valid.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

@@ -9,8 +9,6 @@ take 50 ms longer than without the bodies. ``machine`` is the scheduling delay o
 ms, the machine was too busy for the results to be valid.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import sys

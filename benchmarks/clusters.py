@@ -7,8 +7,6 @@ Reads and writes are measured with wrk. Then the time until the next successful 
 after the leader is killed, after it is stopped, and after all nodes are killed, restarted and unsealed.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

@@ -3,8 +3,6 @@
 It accepts the options of the former standalone benchmark. Options that have no equivalent in the lab are ignored.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

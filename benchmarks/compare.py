@@ -7,8 +7,6 @@ All servers run at the same time, and are loaded in turn. The output is the tabl
 also describes the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Shared code of the secrets engine benchmarks: the command line, and read latency under background work."""
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import threading

@@ -7,8 +7,6 @@ The last release writes the data, and is measured first. This version then opens
 measured after a restart. Each secret has an ``expires`` date, and each certificate has its own name.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """``python -m caveau.benchmarks.figure16``, the earlier form of ``caveau lab -figure16``."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ python benchmarks/gate.py              # 5 rounds of 3 s
 python benchmarks/gate.py --quick      # 3 rounds of 1 s
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -17,8 +17,6 @@ It exits with 1 if a client waited longer than 200 ms or a node used more than 2
 while the state is being replaced. That interval is printed and has the same 200 ms limit.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -6,8 +6,6 @@
 The first figure is the peak RSS of the process. The second is its anonymous RSS at the end.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

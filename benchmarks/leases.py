@@ -8,8 +8,6 @@ normally, with the engine in this file as a plugin. Sequential KV v2 reads on on
 lease is due, and then while expired leases are revoked at the server's own pace.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import http.client

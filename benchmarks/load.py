@@ -1,7 +1,5 @@
 """Generates load with wrk."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

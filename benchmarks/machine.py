@@ -1,7 +1,5 @@
 """Describes the machine, so that benchmark runs can be compared."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

@@ -8,8 +8,6 @@ Each operation gets a new Raft server. The result is the peak RSS of the server 
 the data, or that of the command. To save time, Caveau's 100,000 entries are written directly to SQLite storage.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

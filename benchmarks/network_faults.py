@@ -6,8 +6,6 @@ It needs iproute2, nftables and socat. All rules are inside the nodes' own netwo
 concurrently, so that they see the same load. The exit code is 1 if the current commit does not resume its writes.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -1,7 +1,5 @@
 """A three-node Raft cluster for benchmarks, with operations on its whole data set."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

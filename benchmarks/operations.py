@@ -6,8 +6,6 @@
 README.md in this directory describes the method. The rows are in ``scenarios/``.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

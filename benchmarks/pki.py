@@ -5,8 +5,6 @@ keeps forcing that CRL to be rebuilt.
     python benchmarks/pki.py --quick    # 1,000 certificates and 100 entries
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable

@@ -4,8 +4,6 @@ python benchmarks/pods.py            # 1,000 pods
 python benchmarks/pods.py --quick    # 50 pods
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import resource

@@ -1,7 +1,5 @@
 """Three-server clusters of Caveau and of Vault on one PostgreSQL server, for the ``postgresql_*`` benchmarks."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import secrets

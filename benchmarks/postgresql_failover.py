@@ -7,8 +7,6 @@ The clusters are otherwise idle, so each failure is injected into all of them co
 describes the method.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

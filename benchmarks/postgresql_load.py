@@ -7,8 +7,6 @@ Both clusters have a file audit device, and are loaded alternately with wrk.
 benchmarks/README.md describes the method.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 It reads random secrets from the leader and a standby, and writes, each 50 times per second, and times every response.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

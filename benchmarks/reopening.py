@@ -7,8 +7,6 @@ The time runs from the start of all nodes to the first acknowledged write. No ke
 key is held by another server on this machine, which keeps running.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

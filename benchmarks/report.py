@@ -1,7 +1,5 @@
 """Prints the progress of a benchmark, and its results next to their targets."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ The tokens are stored through the server's own code, and the server is then star
 for several users. The server deletes the tokens of one user before the next one is revoked.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import tempfile

@@ -1,7 +1,5 @@
 """Starts, configures and measures the two servers under comparison."""
 
-from __future__ import annotations
-
 import compileall
 import contextlib
 import os

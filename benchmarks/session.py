@@ -1,7 +1,5 @@
 """What a scenario of ``operations.py`` works with: a server, its clients, and the CPU time of both."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource
@@ -12,13 +10,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import psutil
 from servers import OPENBAO, Server
 
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 _SETUP_THREADS = 16
 
 
@@ -121,7 +117,7 @@ class Session:
         self.put(f"sys/auth/{kind}", type=kind)
         return str(self.get("sys/auth")["data"][f"{kind}/"]["accessor"])
 
-    def each(self, work: Callable[[_Item], _Result], items: Iterable[_Item]) -> tuple[_Result, ...]:
+    def each[Item, Result](self, work: Callable[[Item], Result], items: Iterable[Item]) -> tuple[Result, ...]:
         """Prepare data concurrently, because one writer would wait for each sync."""
         with ThreadPoolExecutor(_SETUP_THREADS) as threads:
             return tuple(threads.map(work, items))

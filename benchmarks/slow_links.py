@@ -5,8 +5,6 @@
 The exit code is 1 if Caveau does not catch up, sends more than 1.2 times the missing bytes, or holds an election.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import base64

@@ -7,8 +7,6 @@
 The live data stays the same size, so the memory should level off.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

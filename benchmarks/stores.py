@@ -9,8 +9,6 @@ cipher. Pass only a scratch database, because ``caveau_bench*`` tables are creat
 if PostgreSQL is installed, a server with default settings is started on loopback.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -6,8 +6,6 @@
 README.md in this directory describes what is measured and how.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

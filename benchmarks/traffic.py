@@ -5,8 +5,6 @@ new but harmless: deployments, a mass restart after an outage, a failover to ano
 cases are those that an operator should investigate. All labels were chosen by a language model.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from random import Random
 

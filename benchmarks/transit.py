@@ -6,8 +6,6 @@
 OpenBao uses all CPUs by default. Caveau runs with one worker process for each CPU but one.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import ExitStack

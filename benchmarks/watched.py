@@ -5,8 +5,6 @@ iteration, a worker task, a disk call, a read index or a commit, with its stack.
 ``asleep`` is the scheduling delay of an idle thread, which shows that the machine or the GIL was busy.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

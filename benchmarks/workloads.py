@@ -1,7 +1,5 @@
 """The workloads of the main benchmark, and the data that they need."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable

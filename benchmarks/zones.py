@@ -7,8 +7,6 @@ Nodes reach each other through the delaying relays of `caveau lab`. A client tal
 delay. The table shows the fastest of thirty requests, so that other work on the machine does not count.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import http.client

@@ -4,6 +4,8 @@ Exit codes match the Vault CLI: 0 for success, 1 for a usage error, 2 if the ser
 found, and 127 for an unknown command.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import io
@@ -38,7 +40,7 @@ def main(argv: list[str] | None = None) -> int:
             print(f"{e.filename or 'standard output'}: {e.strerror}", file=sys.stderr)
         return 1
     except ModuleNotFoundError as e:
-        if sys.platform != "win32" or e.name not in _UNIX_ONLY_MODULES:
+        if not sys.platform.endswith("win32") or e.name not in _UNIX_ONLY_MODULES:
             raise
         from .errors import NEEDS_UNIX
 

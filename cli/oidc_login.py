@@ -4,6 +4,8 @@ If the role's ``callback_mode`` is direct or device, the browser may be on anoth
 server until the login is complete.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import http.server

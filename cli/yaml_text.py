@@ -1,5 +1,7 @@
 """Formats YAML as the Vault CLI does. This is a separate module because the YAML library is slow to import."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import base64

@@ -1,7 +1,5 @@
 """The host names of Microsoft's services in each Azure cloud."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 

@@ -4,9 +4,8 @@ Cloud APIs are eventually consistent: a new object can stay invisible for a minu
 soon after its creation may therefore appear only after the attempt, so a second attempt is scheduled.
 """
 
-from __future__ import annotations
-
 import logging
+from typing import override
 
 import orjson
 
@@ -26,6 +25,7 @@ _MAX_RETRY_SECONDS = 86400.0
 class EventuallyConsistent(Engine):
     """Repeats the ``@revoke`` and ``@recover`` handlers later for objects that may not have been visible yet."""
 
+    @override
     async def revoke(self, req: Request, lease: Lease) -> None:
         """Revoke the lease, and schedule a second cleanup if its cloud object is so new that it may not have been
         visible yet.
@@ -33,6 +33,7 @@ class EventuallyConsistent(Engine):
         await super().revoke(req, lease)
         self.schedule_recheck(req.storage, Intent(lease.kind, lease.internal, lease.id, lease.issue_time))
 
+    @override
     async def recover(self, req: Request, intent: Intent) -> None:
         """Clean up after the interrupted operation ``intent``, and schedule a second cleanup if its cloud object may
         not have been visible yet.
@@ -51,6 +52,7 @@ class EventuallyConsistent(Engine):
             storage.put(key, orjson.dumps([intent.kind, intent.details, intent.id, intent.time]))
             self.system.schedule(storage, visible_at, key)
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Run a scheduled second cleanup, retrying failures for up to a day. Other timers go to the base class."""
         if not id.startswith(_RECHECK_PREFIX):

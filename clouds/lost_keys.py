@@ -4,8 +4,6 @@ AWS and Google choose the ID of a key, and keys have no label. If their response
 from one that somebody else has created, so it lists the key as abandoned instead of deleting it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from ..framework.engine import Engine

@@ -5,13 +5,11 @@ Clouds accept a new secret only after a delay, which is a minute or more at Goog
 deleted.
 """
 
-from __future__ import annotations
-
 import logging
 from abc import abstractmethod
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, override
 
 import orjson
 
@@ -27,10 +25,8 @@ _log = logging.getLogger(__name__)
 _ROTATION_TIMER, _PENDING_KEY = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
 _PROPAGATION_SECONDS = 60.0  # Delay before a new secret is first tried, and between attempts.
 
-S = TypeVar("S", bound=AutomatedRotation)
 
-
-class RotatedSecret(StoredConfig[S], LeavesUnfinishedWork):
+class RotatedSecret[S: AutomatedRotation](StoredConfig[S], LeavesUnfinishedWork):
     """Base class of mounts that rotate their cloud credentials.
 
     ``secret`` names the settings that hold the identity and, last, the secret to rotate. The ``pending`` parameters
@@ -84,6 +80,7 @@ class RotatedSecret(StoredConfig[S], LeavesUnfinishedWork):
             raise InvalidRequest(f"there is nothing to rotate: set {' and '.join(self.secret)} first")
         return config
 
+    @override
     async def has_unfinished_work(self, storage: ReadView) -> bool:
         return await storage.get(_PENDING_KEY) is not None
 
@@ -136,6 +133,7 @@ class RotatedSecret(StoredConfig[S], LeavesUnfinishedWork):
         """Return the configuration with its rotation time advanced to the next one, if rotation is scheduled."""
         return replace(config, due=config.next_rotation(self.clock.time())) if config.due else config
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Handle the timer ``id``: start the scheduled rotation of the root credentials, or complete the pending
         rotation stored under that ID.

@@ -7,8 +7,6 @@ issued them, and mounts outside the root namespace can use them only if the oper
 Seals may send them to any endpoint in the server's configuration, because only the operator can change that.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from typing import Final, Literal

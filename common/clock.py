@@ -7,6 +7,8 @@ The system time can be wrong, and can jump in either direction. A ``Clock`` ther
 - ``earliest`` for deleting something because of its age. A scheduled job needs none, because the server postpones it.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import math

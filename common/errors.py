@@ -1,5 +1,7 @@
 """All errors that clients can see. Each class has its HTTP status. Only the HTTP edge turns them into responses."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping

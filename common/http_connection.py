@@ -1,5 +1,7 @@
 """The connection of the blocking HTTP clients: TCP or a Unix socket, a proxy, and TLS."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import socket

@@ -1,5 +1,7 @@
 """TLS helpers for trusted CA certificates, host name verification, and loading a certificate into a context."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import os

@@ -1,7 +1,5 @@
 """Copies the CAs of the PKI and SSH engines, with their keys and revocations."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reads the credentials of engines from Caveau's raw storage, and converts them to Vault's storage format."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Awaitable, Callable
 from textwrap import wrap

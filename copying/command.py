@@ -1,7 +1,5 @@
 """``operator copy``: copy secrets and configuration from another server through its API."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Collection

@@ -4,8 +4,6 @@ Servers ignore unknown fields, often without a warning. The OpenAPI document pre
 confirms it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A policy never allows more than the grants did. What policy syntax cannot express is left out and reported.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping

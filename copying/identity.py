@@ -1,7 +1,5 @@
 """Copies entities with their aliases, and groups."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 
 from ..cli.http.async_api import HttpApi

@@ -1,7 +1,5 @@
 """Copies transit keys."""
 
-from __future__ import annotations
-
 import hmac
 import json
 import re

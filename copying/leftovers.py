@@ -1,7 +1,5 @@
 """Lists what only the new server has. The copy deletes nothing, so this includes what was deleted on the old server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@ Without its enforcement, a login on the new server would need only a password. E
 users and roles, and if one cannot be copied, no auth methods are.
 """
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager

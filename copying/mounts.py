@@ -2,8 +2,6 @@
 document.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Copies a namespace in dependency order, so that objects exist before others refer to them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from contextlib import nullcontext, suppress

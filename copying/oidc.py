@@ -1,7 +1,5 @@
 """Copies the identity token and OIDC provider configuration: keys (without key material), roles, scopes and clients."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 

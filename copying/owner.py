@@ -3,8 +3,6 @@
 The owner is the user of the token that runs the copy. On a server from ``caveau setup``, it is also ``admin``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase

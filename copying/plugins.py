@@ -1,7 +1,5 @@
 """Copies the plugin catalog. The plugin binaries must already be in the plugin directory of the new server."""
 
-from __future__ import annotations
-
 from .servers import ServerPair
 
 _FIELDS = ("command", "args", "sha256", "version")  # a plugin's environment cannot be read

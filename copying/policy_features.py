@@ -1,7 +1,5 @@
 """Removes from an ACL policy the capabilities that only some servers know, so that another server accepts the rest."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import replace

@@ -3,8 +3,6 @@
 The paths come from the old server's OpenAPI document, so nothing is omitted silently, whatever its version.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@ The check reads both servers just before an auth method is copied. It therefore 
 restriction was rejected, is outside the mounts or the namespace of this run, or has arrived with an earlier run.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any, Final

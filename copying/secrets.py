@@ -1,7 +1,5 @@
 """Copies key-value secrets, of both versions of the engine."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Container, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Access to the old and the new server during a copy, and the mapping between their IDs."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator

@@ -1,5 +1,7 @@
 """The token that reads the secrets: that of the CLI, or one for which a machine logs in."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import time

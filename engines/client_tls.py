@@ -1,7 +1,5 @@
 """TLS contexts for outgoing connections, built from the certificates in a mount's settings."""
 
-from __future__ import annotations
-
 import ssl
 
 from ..common.errors import InvalidRequest

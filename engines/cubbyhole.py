@@ -3,8 +3,6 @@
 Entries are stored at ``<name of the token's cubbyhole>/<path>``, as JSON text that is copied into responses.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any
 

@@ -1,9 +1,7 @@
 """The engines of a dev server that return fixed data with a real lease: for ``seed``, and for ``-dev-leased-kv``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ..common.records import record_class
 from ..framework import Engine, Field, InvalidRequest, Lease, Params, Request, Response, existing
@@ -108,6 +106,7 @@ class LeasedKv(_LeasedSecrets):
         return await req.storage.get(_PREFIX + p.path) is not None
 
     @renew("secret")
+    @override
     async def renew_lease(self, req: Request, lease: Lease, increment: int) -> Lease:
         """Like Vault, return the secret's current data."""
         stored = await req.storage.get(_PREFIX + lease.id.removeprefix(req.mount_point).rpartition("/")[0])

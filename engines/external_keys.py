@@ -1,7 +1,5 @@
 """Adapters that let external keys sign and decrypt like the private keys of ``cryptography``."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm

@@ -1,7 +1,5 @@
 """Publishes events when an operation on an external system fails."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -3,8 +3,6 @@
 The revocation still succeeds, since the old server may no longer exist. The credential is listed as abandoned instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from urllib.parse import urlsplit

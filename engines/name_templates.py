@@ -5,8 +5,6 @@ pipes, parentheses and ``if``. There are no loops, variables or template calls, 
 and the limit on a template's length also limits the work. A template has no access to any other data.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

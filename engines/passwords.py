@@ -1,7 +1,5 @@
 """Generates passwords for accounts in external systems."""
 
-from __future__ import annotations
-
 import secrets
 import string
 

@@ -1,7 +1,5 @@
 """Parses private keys that clients import."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey

@@ -5,8 +5,6 @@ another thread (0.6 s for 4096 bits). Untrusted keys are therefore loaded with `
 then validated here by pycryptodome, which releases the GIL.
 """
 
-from __future__ import annotations
-
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 

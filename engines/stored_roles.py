@@ -1,8 +1,6 @@
 """How secrets engines store their roles, and the routes that are the same in all of them."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any, ClassVar, Generic, TypeVar, cast
+from typing import Annotated, Any, ClassVar, cast
 
 from ..common.errors import InvalidRequest, existing
 from ..framework import Engine, Field, Params, Request, delete, list_, read
@@ -13,14 +11,12 @@ from ..framework.storage import ReadView
 
 ROLE_PREFIX = "role/"
 
-R = TypeVar("R", bound=Settings)
-
 
 class RoleName(Params):
     name: Annotated[str, Field("Name of the role.")]
 
 
-class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Engine, as in other mixins
+class StoredRoles[R: Settings](Engine):
     """Base class of engines that store roles.
 
     ``role_record`` is the class of the roles, and ``event_family`` is the prefix of event types, such as ``aws``.
@@ -50,7 +46,7 @@ class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Eng
         req.notify(f"{self.event_family}/role-{req.op}", lambda: {"name": name})
 
 
-class RoleRoutes(StoredRoles[R]):
+class RoleRoutes[R: Settings](StoredRoles[R]):
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""

@@ -3,8 +3,6 @@
 A key is stored at ``key/<name>``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field, replace
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """Migrates the keys of the TOTP engine of Vault and OpenBao."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The optional methods through which the server asks an auth method about the user or role of a token."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Protocol, runtime_checkable
 

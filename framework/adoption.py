@@ -4,21 +4,17 @@
 so there are no concurrent changes.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import find_spec
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from ..common.clock import parse_rfc3339
 from ..common.errors import InvalidRequest
 from ..common.records import record_class
 from .storage import View
-
-T = TypeVar("T")
 
 _RESTRICTING_PREFIXES = ("allowed", "bound", "denied", "excluded", "permitted", "required")
 """Word prefixes that mark a setting as one that restricts what an object allows."""
@@ -84,7 +80,7 @@ class NewMount(Protocol):
     async def put(self, key: str, value: bytes) -> None:
         """Store an entry. Prefer this for bulk data, because writes are batched and not checked for conflicts."""
 
-    async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
+    async def run[T](self, work: Callable[[View], Awaitable[T]]) -> T:
         """Run ``work`` in a transaction on the mount's storage, as a request would."""
 
     def warn(self, path: str, reason: str) -> None:
@@ -129,7 +125,7 @@ def skip_on_error(report: Report, path: str) -> Iterator[None]:
         yield
     except InvalidRequest as problem:
         report.warn(path, str(problem))
-    except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError):  # the message may quote a secret
+    except ValueError, TypeError, LookupError, AttributeError, ArithmeticError:  # the message may quote a secret
         report.warn(path, "its data has an unknown format")
 
 

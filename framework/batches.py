@@ -1,18 +1,13 @@
 """Batches that are limited in bytes, for all work that passes over many entries."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 BATCH_BYTES = 1 << 20
 """A batch ends with the item that reaches this size, so a larger item is never rejected."""
 BATCH_ENTRIES = 500
 
 
-class Batcher(Generic[T]):
+class Batcher[T]:
     """Collects items that arrive one at a time. For an iterable, use ``in_batches``."""
 
     def __init__(self, max_bytes: int = 0) -> None:
@@ -36,7 +31,9 @@ def row_size(row: tuple[str | bytes, bytes | None]) -> int:
     return len(row[0]) + len(row[1] or b"")
 
 
-def in_batches(items: Iterable[T], size: Callable[[T], int] = lambda item: 0, max_bytes: int = 0) -> Iterator[list[T]]:
+def in_batches[T](
+    items: Iterable[T], size: Callable[[T], int] = lambda item: 0, max_bytes: int = 0
+) -> Iterator[list[T]]:
     """Split ``items`` into batches, reading no further than the current one. ``size`` measures an item in bytes."""
     batcher = Batcher[T](max_bytes)
     for item in items:

@@ -5,13 +5,11 @@ of unauthenticated and sudo paths. An invalid declaration raises an error at imp
 its login routes return ``Auth``.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
-from typing import Any, ClassVar, Protocol, TypeVar, runtime_checkable
+from typing import Any, ClassVar, Protocol, override, runtime_checkable
 
 from ..common.backoff import Backoff
 from ..common.clock import Clock, SystemClock, as_clock
@@ -38,8 +36,6 @@ from .routes import (
 )
 from .server_files import NO_FILES, ServerFiles
 from .storage import ReadView, View
-
-T = TypeVar("T")
 
 _MATCH_CACHE_SIZE, _MAX_CACHED_PATH_LENGTH = 2048, 256
 """How many matches each engine caches, and the longest path that is cached, in characters."""
@@ -123,7 +119,7 @@ class System(Protocol):
     async def wrap(self, data: Mapping[str, Any], ttl: int) -> WrapInfo:
         """Store ``data`` behind a single-use wrapping token that expires after ``ttl`` seconds."""
 
-    async def transact(self, work: Callable[[View], Awaitable[T]], *, settles: Intent | None = None) -> T:
+    async def transact[T](self, work: Callable[[View], Awaitable[T]], *, settles: Intent | None = None) -> T:
         """Run ``work`` on the mount's storage in a separate transaction, and retry it after a conflict.
 
         The intent ``settles`` is marked as complete in the same transaction. Raises Unavailable or StoreError on
@@ -376,6 +372,7 @@ class Engine:
         """
         raise InvalidRequest("lease is not renewable")
 
+    @override
     def __init_subclass__(cls) -> None:
         members = {name: member for base in reversed(cls.__mro__) for name, member in base.__dict__.items()}
         cls.lease_kinds = kinds(members, cls.__name__)

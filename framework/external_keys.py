@@ -1,7 +1,5 @@
 """The interface to keys that stay outside the server, in an HSM or a key management service."""
 
-from __future__ import annotations
-
 from typing import Literal, Protocol
 
 Padding = Literal["", "pkcs1v15", "pss"]

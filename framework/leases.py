@@ -13,13 +13,11 @@
 ``@renew`` method, leases are renewed within their own limits and those of the mount, and the engine is not called.
 """
 
-from __future__ import annotations
-
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from ..common.records import record_class
-from .routes import Handler, marker
+from .routes import marker
 
 
 @record_class(frozen=True, slots=True)
@@ -32,7 +30,7 @@ class LeaseKind:
     recover: str = ""
 
 
-def renew(kind: str, *, external: bool = False) -> Callable[[Handler], Handler]:
+def renew[Handler: Callable[..., Awaitable[Any]]](kind: str, *, external: bool = False) -> Callable[[Handler], Handler]:
     """Declare the method that renews leases of ``kind``.
 
     The method gets the lease and the requested extension in seconds (0: none requested). It returns the lease, with
@@ -41,7 +39,9 @@ def renew(kind: str, *, external: bool = False) -> Callable[[Handler], Handler]:
     return _mark("renew", kind, external)
 
 
-def revoke(kind: str, *, external: bool = False) -> Callable[[Handler], Handler]:
+def revoke[Handler: Callable[..., Awaitable[Any]]](
+    kind: str, *, external: bool = False
+) -> Callable[[Handler], Handler]:
     """Declare the method that revokes what was issued under a lease of ``kind``. It must be gone when the method
     returns.
 
@@ -52,7 +52,7 @@ def revoke(kind: str, *, external: bool = False) -> Callable[[Handler], Handler]
     return _mark("revoke", kind, external)
 
 
-def recover(kind: str) -> Callable[[Handler], Handler]:
+def recover[Handler: Callable[..., Awaitable[Any]]](kind: str) -> Callable[[Handler], Handler]:
     """Declare the method that undoes or completes the work of an unsettled intent of ``kind``.
 
     The request failed, or the server crashed during it, so the work may have happened completely, partly or not at all.
@@ -62,7 +62,9 @@ def recover(kind: str) -> Callable[[Handler], Handler]:
     return _mark("recover", kind, external=False)
 
 
-def _mark(action: str, kind: str, external: bool) -> Callable[[Handler], Handler]:
+def _mark[Handler: Callable[..., Awaitable[Any]]](
+    action: str, kind: str, external: bool
+) -> Callable[[Handler], Handler]:
     return marker("_leases", [(action, kind, external)], f"a {action} method")
 
 

@@ -3,8 +3,6 @@
 This never changes a response. On other servers, a call costs one lookup of a context variable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

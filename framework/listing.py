@@ -1,7 +1,5 @@
 """Helpers that build responses to LIST requests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ..common.errors import existing

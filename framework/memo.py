@@ -4,17 +4,12 @@ The store's cache returns the same ``bytes`` object for a key until the key chan
 time. Nothing has to be invalidated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from .recent_cache import LONG_IDLE_SECONDS, RecentCache
 
-T = TypeVar("T")
 
-
-class Memo(Generic[T]):
+class Memo[T]:
     """``decode(key, raw)`` with a cache of ``limit`` entries. Decoded values are shared, so do not change them."""
 
     def __init__(

@@ -1,16 +1,13 @@
 """The messages between the core and the handlers of engines: Request, Response, Auth, Lease."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
-from typing import Any, Final, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Protocol, override
 
 from ..common.records import record_class
 from .storage import View
 
-T = TypeVar("T")
-Handler: TypeAlias = Callable[["Request", Any], Awaitable[Any]]
+type Handler = Callable[[Request, Any], Awaitable[Any]]
 
 
 class _Empty(dict[str, Any]):
@@ -18,6 +15,7 @@ class _Empty(dict[str, Any]):
 
     __hash__ = object.__hash__  # type: ignore[assignment]  # dataclasses take no default without one
 
+    @override
     def __setitem__(self, key: str, value: Any) -> None:
         raise TypeError("this default mapping is shared and read-only: assign a new dict to the field instead")
 
@@ -201,7 +199,7 @@ class Request:
         """
         raise TypeError("only a server can make subrequests")
 
-    async def once(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def once[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``work``, which is not repeated if the handler is retried after a conflict.
 
         Use it for a call to another server that is not idempotent, such as verifying a one-time password. A handler can

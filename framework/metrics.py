@@ -10,8 +10,6 @@ is used often once, and keep it::
 Use all of this only from the thread of the event loop.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple

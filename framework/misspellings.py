@@ -1,7 +1,5 @@
 """Rejects a request whose unknown field is a misspelled restriction. Other unknown fields only cause a warning."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from itertools import islice

@@ -1,7 +1,5 @@
 """Rejects a plugin whose restriction would be skipped, because it has a name that the server does not look up."""
 
-from __future__ import annotations
-
 
 def reject_skipped_overrides(cls: type, **replacements: str) -> None:
     """Raise ImportError if ``cls`` has one of the keywords as a member. Each value is the name to use instead.

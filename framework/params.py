@@ -12,15 +12,13 @@ What is stored as it is sent is declared in the stored record (see ``settings``)
     class ConfigParams(Params, fields_of=Config): ...
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import inspect
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
-from typing import Annotated, Any, ClassVar, Self, dataclass_transform
+from typing import Annotated, Any, ClassVar, Self, dataclass_transform, override
 
 from ..common.errors import CaveauError, InvalidRequest
 from ..common.records import record_class
@@ -161,6 +159,7 @@ class Params:
                 values[name] = factory()
         self.__dict__.update(self._defaults, **values)
 
+    @override
     def __init_subclass__(cls, *, fields_of: Any = None) -> None:
         # Not a dataclass, and only the fields that the class itself declares. Compiling an initializer for each class
         # and resolving inherited fields again took a third of the server's start.
@@ -335,7 +334,7 @@ def parse_value(params: type[Params], name: str, raw: Any) -> Any:
             return SECONDS.parse(value)
         if isinstance(value, str) and spec.wire.splits:
             return COMMA_STRINGS.parse(value)
-    except (CaveauError, ValueError):
+    except CaveauError, ValueError:
         return None
     return list(value) if isinstance(value, tuple) else value
 

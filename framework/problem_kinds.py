@@ -1,7 +1,5 @@
 """The kinds of problems that a server can have, and what an operator should do about each."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

@@ -5,8 +5,6 @@ shows a problem, ``derive`` reads it from there. The list is kept only in memory
 failing. Use it only on the thread of the event loop.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping

@@ -1,15 +1,10 @@
 """A cache that drops the entries that have not been used lately, so that memory follows the current work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 from threading import RLock
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from weakref import WeakSet
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 SHORT_IDLE_SECONDS: Final = 10.0
 """For entries that any request can add, and that take microseconds to rebuild."""
@@ -23,7 +18,7 @@ _lock = RLock()  # threads format large audit entries, and run the servers of te
 _large_caches: WeakSet[RecentCache[Any, Any]] = WeakSet()
 
 
-class RecentCache(Generic[K, V]):
+class RecentCache[K, V]:
     """Holds values up to a total ``cost`` of ``limit``, by default that number of entries. None cannot be cached.
 
     Time is divided into periods of ``idle_seconds``. ``drop_idle_entries`` drops an entry that was not used for a whole
@@ -83,7 +78,7 @@ class RecentCache(Generic[K, V]):
             self._used, self._idle, self._size = {}, {}, 0
 
     def _end_period(self, now: float) -> None:
-        self._size -= sum(map(self._cost, self._idle, self._idle.values()))
+        self._size -= sum(map(self._cost, self._idle, self._idle.values(), strict=True))
         self._idle, self._used = self._used, {}
         self._period_end = now + self._idle_seconds - 1  # a timer that is slightly early must not skip a period
 

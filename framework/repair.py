@@ -3,8 +3,6 @@
 ``server/damage/engine.py`` has the rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, StrEnum, auto
 

@@ -15,21 +15,19 @@ A handler uses a captured name as it is. If a name has several spellings, its pa
 such as ``LOWER_NAME`` or one from ``name_wire``, so that the server normalizes it before it authorizes the request.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import re
 import sys
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from ..common.records import record_class
 from .params import Params, Spec
 
 Loss = Literal["nothing", "details", "data"]
-Handler = TypeVar("Handler", bound=Callable[..., Awaitable[Any]])
 
 METHODS = {
     "read": "get", "list": "get", "scan": "get", "header": "head", "update": "post", "patch": "patch",
@@ -197,7 +195,7 @@ def compile_template(template: str, *, folder: bool) -> re.Pattern[str]:
     return re.compile(pattern + ("/?" if folder else ""), re.ASCII | re.DOTALL)
 
 
-def route(
+def route[Handler: Callable[..., Awaitable[Any]]](
     op: str, template: str, *more_templates: str, writes: bool | None = None, **flags: Any
 ) -> Callable[[Handler], Handler]:
     """Declare a method as the handler of ``op`` on each of the templates. The ``flags`` are described at Declaration.
@@ -213,7 +211,9 @@ def route(
     return marker("_routes", declarations, "a handler")
 
 
-def marker(attribute: str, marks: Sequence[object], what: str) -> Callable[[Handler], Handler]:
+def marker[Handler: Callable[..., Awaitable[Any]]](
+    attribute: str, marks: Sequence[object], what: str
+) -> Callable[[Handler], Handler]:
     """Return a decorator that adds ``marks`` to the list ``attribute`` on a method, where ``Engine`` finds them.
 
     ``what`` describes the kind of method in error messages.
@@ -263,8 +263,8 @@ def first_literal_segment(template: str) -> str:
 def build_route(name: str, function: Callable[..., Any], declaration: Declaration) -> Route:
     """Build the route for a declaration on the handler ``function``. Raises TypeError if the declaration is invalid."""
     location = f"{function.__qualname__}: {declaration.op} {declaration.template!r}"
-    params = function.__annotations__.get("p")
-    if isinstance(params, str):  # usually a plain name; resolving the whole signature takes much longer
+    params = get_annotations(function, format=Format.FORWARDREF).get("p")  # Other names may exist only for mypy.
+    if isinstance(params, str):  # a plugin with ``from __future__ import annotations``
         names = inspect.unwrap(function).__globals__
         params = names.get(params) or typing.get_type_hints(function).get("p")
     if not (isinstance(params, type) and issubclass(params, Params)):

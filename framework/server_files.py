@@ -4,8 +4,6 @@ A user who configures a mount must not be able to discover the server's files, o
 ``ServerFiles`` decides which files a mount may use. A setting can always contain the file's text instead.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Mapping
 from pathlib import PurePath

@@ -14,8 +14,6 @@ shown = config.wire()       # a read
 storage.put("config", config.dump())
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Self

@@ -4,8 +4,6 @@ Keys are UTF-8 text with ``/`` as separator and without a leading slash. A listi
 prefix in byte order: keys by their names, and each folder once, with a ``/`` at the end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path

@@ -12,12 +12,10 @@ These are stored only if they are set, so that older servers can read all other 
 an unknown field, because the field could be a restriction. The stored names of ignorable fields end in ``?``.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import orjson
 
@@ -25,8 +23,6 @@ from ..common.errors import StoredByNewer
 from ..common.records import record_class
 from .formats import jsontext
 from .params import Params
-
-T = TypeVar("T")
 
 _IGNORABLE: Final = "?"
 LATER: Final = "later"  # metadata of later fields: the end of the stored name, and the default
@@ -49,7 +45,7 @@ def tuples(values: Mapping[str, Any]) -> dict[str, Any]:
     return {name: tuple(value) if isinstance(value, list) else value for name, value in values.items()}
 
 
-def later_field(default: T, *, ignorable: bool = False) -> T:
+def later_field[T](default: T, *, ignorable: bool = False) -> T:
     """Declare a field that earlier versions do not have. ``default`` must never change, and mean the same as a record
     without the field. ``ignorable``: whether servers that do not know the field can use the record. If they change the
     record, the field is lost."""
@@ -74,7 +70,7 @@ def stored_fields(record: Any) -> dict[str, Any]:
     return values
 
 
-def from_stored(cls: type[T], values: Mapping[str, Any] | Sequence[Any]) -> T:
+def from_stored[T](cls: type[T], values: Mapping[str, Any] | Sequence[Any]) -> T:
     """Create a record from its stored fields. Raises StoredByNewer.
 
     Some short records are stored as lists, without names. Later fields are in a mapping at the end of the list.

@@ -13,11 +13,9 @@ accept ``token_policies`` and, from older clients, ``policies``:
     return settings.auth(req.remote_address, ...)    # a login
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Annotated, Any, ClassVar, Self
+from typing import Annotated, Any, ClassVar, Self, override
 
 from ..common.errors import InvalidRequest
 from ..common.formats.cidr import address_in, check_cidrs, format_cidrs
@@ -194,6 +192,7 @@ class TokenParams(Params, fields_of=TokenSettings):
 
     old_names: ClassVar[tuple[str, ...]] = ()
 
+    @override
     def __init_subclass__(cls, *, old: tuple[str, ...] = (), fields_of: Any = None) -> None:
         super().__init_subclass__(fields_of=fields_of)
         cls.old_names = old or cls.old_names

@@ -1,7 +1,5 @@
 """Time-based one-time passwords (RFC 6238), and the key formats of services and authenticator apps."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

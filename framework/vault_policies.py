@@ -1,7 +1,5 @@
 """Finds what Vault rejects in an ACL policy that Caveau accepts, for a dev server's log (see ``leniency``)."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 

@@ -5,8 +5,6 @@ the value. It need not recognize what both servers reject. By default, a field i
 ``Field(vault_check=...)`` replaces that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re
@@ -65,7 +63,7 @@ def _field_problem(spec: Spec, key: str, body: Mapping[str, Any]) -> str:
         if raw is not None and spec.is_overridden(key, body):
             spec.wire.parse(raw)  # Vault also validates an older name that has no effect
         return (spec.field.vault_check or default_check)(raw)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return "is invalid"
 
 

@@ -1,7 +1,5 @@
 """Gives an existing or restored server another address or source of TLS, and reports what cannot follow it."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 from collections.abc import Iterator

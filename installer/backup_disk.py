@@ -1,7 +1,5 @@
 """``caveau setup -backup-disk``: schedules snapshots on another disk, and verifies the first one."""
 
-from __future__ import annotations
-
 import os
 import time
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The systemd units that mount the backup disk when it is plugged in, and let the system service write to it."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """The system service's copy of an external certificate, and the systemd units that update it after a renewal."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -3,8 +3,6 @@
 Its only argument is a ``Plan`` in JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

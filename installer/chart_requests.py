@@ -1,7 +1,5 @@
 """Gives a server from the Helm chart the initial contents of one from ``caveau setup``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

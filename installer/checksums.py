@@ -1,7 +1,5 @@
 """Detects accidental damage to the service's copy of Caveau."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from pathlib import Path

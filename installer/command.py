@@ -1,7 +1,5 @@
 """``caveau setup``: install, configure and start a server with auto-unseal, TLS and daily snapshots."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes the server's configuration file, and the key and password files that it refers to."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd

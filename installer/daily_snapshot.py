@@ -1,7 +1,5 @@
 """Makes sure that a setup or a restore ends with a snapshot of the finished server."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Makes room for ``caveau setup -restore`` on a machine whose server has damaged storage."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

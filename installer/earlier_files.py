@@ -1,7 +1,5 @@
 """Recognizes the files of releases before 0.8.0, whose setup did not record them. These lists never change."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 

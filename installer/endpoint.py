@@ -1,7 +1,5 @@
 """How clients reach the server: its public address, and what provides TLS there."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple

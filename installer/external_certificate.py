@@ -4,8 +4,6 @@ A user's server reads the tool's files directly. The system service cannot: they
 replaces them along with any permissions that were added. It reads a copy, which ``certificate_sync`` keeps current.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

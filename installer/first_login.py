@@ -1,7 +1,5 @@
 """The requests with which the setup logs in, creates the recovery key, and resets the administrator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ An installation in such a location is used in place. Any other is copied, with t
 need. Each copy has its own directory, so that a running server keeps its modules until it restarts.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.metadata
 import os

@@ -1,7 +1,5 @@
 """Names the machines whose hosts must join again after a change of the server's address or CA."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

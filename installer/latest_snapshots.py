@@ -1,7 +1,5 @@
 """Turns on ``keep_latest`` for the schedules that a setup from before that setting has created."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

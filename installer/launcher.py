@@ -1,7 +1,5 @@
 """The ``caveau`` command of the service's copy, which explains what to do after its Python was removed or replaced."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

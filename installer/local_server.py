@@ -1,11 +1,9 @@
 """Requests to the server on this machine that need no credentials."""
 
-from __future__ import annotations
-
 import ssl
 import time
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 from ..cli.errors import CommandError
 from ..cli.http.client import APIError, Client, ClientError
@@ -28,6 +26,7 @@ class PinnedClient(Client):
     A failed handshake has sent nothing, so any request is safe to repeat.
     """
 
+    @override
     def _send(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         for _ in range(_RENEWAL_ATTEMPTS):
             try:

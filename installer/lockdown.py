@@ -5,8 +5,6 @@ ID until the old one is gone, and the environment overrides the seal for that ti
 the end, and makes the next setup resume.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import shlex

@@ -1,7 +1,5 @@
 """``caveau setup -new-ca``: replaces the server's CA, after a leak of its key or for a name in another domain."""
 
-from __future__ import annotations
-
 import secrets
 import shlex
 import time

@@ -1,7 +1,5 @@
 """``caveau setup -new-config``: writes a configuration file for existing data, whose own is lost or damaged."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

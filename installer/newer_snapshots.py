@@ -1,7 +1,5 @@
 """Warns if the snapshot for ``-restore`` may not be the newest of its server in its directory."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``caveau setup -notify``: asks for an Apprise URL and a heartbeat URL, tests them, and stores them."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

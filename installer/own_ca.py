@@ -1,7 +1,5 @@
 """The certificate of the server's private CA, which the setup saves for clients."""
 
-from __future__ import annotations
-
 from ..cli import terminal
 from ..common.host.paths import exists
 from . import own_files

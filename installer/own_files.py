@@ -1,7 +1,5 @@
 """Replaces and removes the setup's files with fixed names, and keeps a copy of any that it has not written itself."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets

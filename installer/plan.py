@@ -1,7 +1,5 @@
 """Checks the preconditions of the setup, and describes what it will do."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from pathlib import Path

@@ -5,13 +5,12 @@ none behind a proxy, and the server's CA also issues certificates to its users. 
 setup, so the service and its configuration need no change.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import override
 
 from ..cli.service_environment import service_variables
 from ..common.host.files import write_private
@@ -33,6 +32,7 @@ class PrivateServer(ChildProcessService):
         write_private(self._listener_file, listener.encode(), 0o644)
         self.admin = AdminClient(site, socket)
 
+    @override
     def start(self, *, restart: bool, arguments: Sequence[str] = ()) -> None:
         super().start(restart=restart, arguments=[f"-config={self._listener_file}", *arguments])
 

@@ -1,7 +1,5 @@
 """The further listeners of a server behind a reverse proxy, and the proxy's configuration for them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Restores the access of the administrator, who may have lost both the password and the authenticator."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Iterator

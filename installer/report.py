@@ -1,7 +1,5 @@
 """The output of the setup: the credentials to keep, and the next steps."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

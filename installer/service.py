@@ -1,7 +1,5 @@
 """Runs the server as a systemd system or user service, or as a child process where there is no systemd."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """The file locations, host names and port of the server on this machine."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

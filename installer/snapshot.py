@@ -1,7 +1,5 @@
 """Checks the snapshot for ``-restore``, reads the address of the server that it came from, and builds the data."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

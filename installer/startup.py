@@ -1,7 +1,5 @@
 """Starts the configured server, and performs the steps of the setup that need its API."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``caveau setup -undo``: removes what the setup has installed."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """When the writes of an open-loop writer are due. Times are in seconds since the writer's start."""
 
-from __future__ import annotations
-
 import random
 from array import array
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """The child processes of a lab cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -4,8 +4,6 @@ Every node has all writers, which write only while it is the leader. Each value 
 later shows whether a read was stale or a write was lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Callable, Collection, Coroutine, Sequence

@@ -1,7 +1,5 @@
 """A cluster of bare Raft nodes, without servers. Each node runs on a ``Host``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The ``caveau lab`` command."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

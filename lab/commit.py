@@ -1,7 +1,5 @@
 """The latency of a write, by stage and by cause. The leader measures both (see ``commit_timing``)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields
 from statistics import fmean

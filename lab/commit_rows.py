@@ -1,7 +1,5 @@
 """A ``CommitTrace`` as a trace row. A node records one for each entry, and ``asdict`` would slow its commits down."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import fields
 from operator import attrgetter

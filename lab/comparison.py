@@ -5,8 +5,6 @@ the other. It assumes that the runs are independent, and nothing about the distr
 estimated by random permutation. Holm's method corrects for testing several measures together.
 """
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence

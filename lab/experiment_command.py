@@ -1,7 +1,5 @@
 """``caveau lab FILE``, which runs an experiment, ``caveau lab -compare`` and ``caveau lab -figure16``."""
 
-from __future__ import annotations
-
 import os
 import platform
 import sys

@@ -1,7 +1,5 @@
 """Words the reasons that the consensus code reports, with the numbers that the node has at that moment."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from ..storage.raft.consensus.raft import Raft

@@ -3,8 +3,6 @@
 Prints how long a cluster has no leader after its leader has stopped, for each range of election timeouts.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Mapping, Sequence
 from math import inf

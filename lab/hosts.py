@@ -1,7 +1,5 @@
 """Hosts that run each node as a process on this machine, with its own directory."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Context managers that run temporary clusters on this machine."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path

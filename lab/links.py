@@ -1,7 +1,5 @@
 """The addresses of nodes, and links between them that delay and lose data."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """Throughput and latency of writers under steady conditions."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from .commit import Commit

@@ -1,7 +1,5 @@
 """Carries out the ``add`` and ``remove`` statements of an experiment, on whichever node is the leader."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ A node has two interfaces. ``peers`` is on a bridge with the other nodes. ``lab`
 process, without any delay. This needs root and iproute2, and for delayed links also the kernel's sch_netem.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

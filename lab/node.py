@@ -1,7 +1,5 @@
 """A node of a lab cluster: the Raft driver with load generators, but without a server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

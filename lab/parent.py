@@ -1,7 +1,5 @@
 """Ties the lifetime of a process to that of its parent."""
 
-from __future__ import annotations
-
 import ctypes
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Runs experiments on a real or simulated cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from bisect import insort

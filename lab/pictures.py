@@ -2,8 +2,6 @@
 ``lab``.
 """
 
-from __future__ import annotations
-
 import html
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence

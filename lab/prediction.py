@@ -7,8 +7,6 @@ The measurements are distributions, and the fastest of several nodes is faster t
 cannot be added. Instead, this module samples each distribution and takes quantiles of the sums.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

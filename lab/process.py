@@ -6,8 +6,6 @@ Each command is a line of JSON that names a method of ``NodeProcess``, and gets 
 exits at the end of its input.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -15,7 +13,7 @@ import sys
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, override
 
 import uvloop
 
@@ -63,9 +61,11 @@ class SlowDirectory(Directory):
         super().__init__(path)
         self._delay = delay
 
+    @override
     def open(self, name: str) -> File:  # type: ignore[override]
         return SlowFile(super().open(name), self._delay)
 
+    @override
     def create(self, name: str, size: int) -> File:  # type: ignore[override]
         return SlowFile(super().create(name, size), self._delay)
 
@@ -102,6 +102,7 @@ class NodeProcess(Node):
         await tls.set_credentials(authority.issue_credentials(config["node"], time.time()))
         return cls(config, tls)
 
+    @override
     async def open(self) -> None:
         """Start the node's TCP echo server, and then open the Raft node."""
         self._echo = await asyncio.start_server(_echo, *self._config["echo"])

@@ -12,8 +12,6 @@ fields of ``Link``. If all nodes of a product reach a node at the same address, 
 The relay itself adds about 0.1 ms per round trip, which the measurements include, and uses some CPU.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random
@@ -24,6 +22,7 @@ from collections.abc import Mapping
 from dataclasses import astuple
 from functools import partial
 from math import inf
+from typing import override
 
 from .shape import Link, Pair
 from .sockets import Receiver, find_owner
@@ -62,6 +61,7 @@ class Endpoint(Receiver):
         if self._transport is not None:
             self._transport.resume_reading()
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the new transport, resolve ``port`` with the peer's port, and register this endpoint as open."""
         assert isinstance(transport, asyncio.Transport)
@@ -78,6 +78,7 @@ class Endpoint(Receiver):
         self._open = open
         open.add(self)
 
+    @override
     def arrived(self, data: bytes, waited: float = 0.0) -> None:
         """Schedule the delivery of received data, or buffer it while the link is cut. Empty data means EOF."""
         at = self.line.delivery_time(self._loop.time() - waited, len(data))
@@ -90,6 +91,7 @@ class Endpoint(Receiver):
         if self._transport is not None and sum(map(len, self._buffered)) > _MAX_BUFFERED_BYTES:
             self._transport.pause_reading()
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         """Relay the EOF over the link. The endpoint stays registered as open if it still has buffered data to
         deliver.

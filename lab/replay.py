@@ -6,8 +6,6 @@ a model of the leader's cycle with each node's median sync and round trip. The m
 the difference between two replays is used.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """``caveau lab -search``."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

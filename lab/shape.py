@@ -1,7 +1,5 @@
 """The parameters of a lab cluster and of its links and disks."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 Pair = tuple[int, int]

@@ -1,7 +1,5 @@
 """What Linux reports about a socket: how long its data has waited, and which process opened the connection."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -10,6 +8,7 @@ import sys
 import time
 from collections.abc import Iterable
 from contextlib import suppress
+from typing import override
 
 _STAMPS = 35  # SO_TIMESTAMPNS
 _STAMP = struct.Struct("@ll")  # struct timespec
@@ -33,16 +32,19 @@ class Receiver(asyncio.BufferedProtocol):
         """Handle received data. ``waited`` is how many seconds all of it has been waiting in the socket."""
         raise NotImplementedError
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """On Linux, keep a duplicate of the connection's socket and enable kernel receive timestamps on it."""
         if sys.platform == "linux":
             self._socket = transport.get_extra_info("socket").dup()
             self._socket.setsockopt(socket.SOL_SOCKET, _STAMPS, 1)
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         if self._socket is not None:
             self._socket.close()
 
+    @override
     def get_buffer(self, sizehint: int) -> memoryview:
         """Peek at the pending data for its kernel timestamp, which the event loop cannot read, and return a buffer of
         just that size.
@@ -61,6 +63,7 @@ class Receiver(asyncio.BufferedProtocol):
             self._arrival = seconds + nanoseconds / 1e9
         return _BUFFER[:size] if size else _BUFFER
 
+    @override
     def buffer_updated(self, nbytes: int) -> None:
         self.arrived(bytes(_BUFFER[:nbytes]), max(time.time() - self._arrival, 0.0) if self._arrival else 0.0)
 

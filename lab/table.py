@@ -1,7 +1,5 @@
 """Writes the measurements as CSV, for spreadsheets and notebooks. Times are in milliseconds unless stated otherwise."""
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict

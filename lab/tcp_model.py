@@ -1,7 +1,5 @@
 """Models one direction of a TCP connection over a link, to compute when sent data is delivered."""
 
-from __future__ import annotations
-
 import random
 from math import inf
 

@@ -1,7 +1,5 @@
 """Formats the measurements as text for a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from .commit import Commit, LatencyBreakdown, latency_breakdown, typical_commit

@@ -1,7 +1,5 @@
 """Limits the bandwidth of one direction of a connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

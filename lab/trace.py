@@ -3,8 +3,6 @@
 All times are from the machine's monotonic clock, which all nodes share.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Collection, Mapping, Sequence

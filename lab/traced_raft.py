@@ -1,15 +1,13 @@
 """Subclasses of the Raft driver and node that record every change of a node's state. They follow the same rules as a
 server's."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable
 from functools import partial
 from math import ceil
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, cast, override
 
 from ..storage.raft.consensus.raft import AppendEntriesDelayed, Raft
 from ..storage.raft.consensus.reasons import Reason
@@ -57,6 +55,7 @@ class TracedRaft(Raft):
         """Set this to make the election timeout elapse in the next cycle."""
         self.record_state("start")
 
+    @override
     def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
         was_querying = self.recovery.is_querying
         entries = message.entries if isinstance(message, AppendEntries) and message.term >= self.term else []
@@ -79,10 +78,12 @@ class TracedRaft(Raft):
         self.record_state(type(message).__name__, sender)
         return requires_cycle
 
+    @override
     def begin_cycle(self) -> None:
         super().begin_cycle()
         self.record_state("cycle")
 
+    @override
     def commit(self) -> list[Update]:
         if not self.is_leader and 0 < self.election.deadline < self.clock():
             self._explain_timeout()
@@ -101,10 +102,12 @@ class TracedRaft(Raft):
     def _read_timer(self) -> _Timer:
         return _Timer(self.clock(), self.election.deadline, self.timeouts.election, self.timeouts.election_basis)
 
+    @override
     def discount_pause(self, seconds: float) -> None:
         super().discount_pause(seconds)
         self._timer = self._timer._replace(started_at=self._timer.started_at + seconds, deadline=self.election.deadline)
 
+    @override
     def on_connection_change(self, peer: str, connected: bool) -> None:
         super().on_connection_change(peer, connected)
         if self.election.deadline < self._timer.deadline:
@@ -139,6 +142,7 @@ class TracedRaft(Raft):
         expiries = sorted(self.replication.progress[voter].lease_expiry for voter in self.election.other_voters)
         return min(expiries[len(expiries) // 2], self.replication.lease_expiry)
 
+    @override
     def _on_log_durable(self) -> None:
         flush = self.log.wal.last_flush
         if flush is not self._last_flush and flush.sync_seconds > MIN_STALL_SECONDS and not self.election.leader_id:
@@ -254,6 +258,7 @@ class TracedDriver(Driver):
             self.raft.record_decision("take over", f"rejects the transfer because {errors[0]}")
         self.wake()
 
+    @override
     async def _wait_for_quorum_without(self, node_id: str) -> None:
         started = self._clock()
         await super()._wait_for_quorum_without(node_id)
@@ -261,6 +266,7 @@ class TracedDriver(Driver):
             delay = f"has postponed the removal of {node_id} for {duration(seconds)}"
             self.raft.record_decision("membership", f"{delay} because no quorum of the remaining voters responded")
 
+    @override
     def _on_failure(self, reason: str) -> None:
         super()._on_failure(reason)
         self.raft.record_state("stop", role="removed" if self._supervisor.removed else "halted")

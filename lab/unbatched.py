@@ -1,8 +1,6 @@
 """A node without group commit, for ``batching = off``."""
 
-from __future__ import annotations
-
-from typing import Any
+from typing import Any, override
 
 from ..storage.raft.node_loop import NodeLoop
 
@@ -14,6 +12,7 @@ class UnbatchedNodeLoop(NodeLoop):
         super().__init__(*args, **kwargs)
         self._group_commit.max_group_bytes = 0
 
+    @override
     def _handle_input(self) -> None:
         while self._inbox and not self.raft.log.dirty:
             self._inbox.popleft()()

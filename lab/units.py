@@ -1,7 +1,5 @@
 """Formats durations, sizes and lists for display."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 

@@ -1,7 +1,5 @@
 """Summarizes the runs for each value of ``-vary``, and tests whether neighbours differ. Times are in seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from itertools import pairwise

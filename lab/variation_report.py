@@ -1,7 +1,5 @@
 """Formats the results of ``-vary`` as text for a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from .comparison import METHOD, MIN_RUNS

@@ -1,7 +1,5 @@
 """``caveau lab -vary``, which runs an experiment for each value of a setting."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

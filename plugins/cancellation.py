@@ -6,8 +6,6 @@ safe to cancel, because it is the server that creates the token. All other calls
 expire as usual.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

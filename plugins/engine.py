@@ -1,12 +1,10 @@
 """The engine of a mount that an external plugin serves."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from typing import Annotated, Any, cast
+from typing import Annotated, Any, cast, override
 
 from ..common.errors import CaveauError, InvalidRequest, NeedsLeader, Unavailable, UnsupportedOperation
 from ..framework.concurrency.tasks import Group, cancel_and_wait, wait_at_most
@@ -83,6 +81,7 @@ class PluginEngine(HostedEngine):
         self._has_run = False
         self._initialized = False
 
+    @override
     async def setup(self, storage: View) -> None:
         """Start the plugin and its periodic tasks for a new mount, on the active node only. Raises InvalidRequest if
         the plugin does not start.
@@ -94,6 +93,7 @@ class PluginEngine(HostedEngine):
                 raise InvalidRequest(str(error)) from None  # clients would retry a 503
             self._tasks.spawn(self._run_periodic_tasks())
 
+    @override
     async def resume(self, storage: View) -> None:
         """Start the plugin of an existing mount in the background, with its periodic tasks, on the active node only.
         This waits only briefly, and does not fail if the plugin does not start.
@@ -104,20 +104,25 @@ class PluginEngine(HostedEngine):
             self._tasks.spawn(self._run_periodic_tasks())
 
     @property
+    @override
     def running_sha256(self) -> str:
         return self._instance.spec.sha256
 
+    @override
     def reload(self) -> None:
         self._instance.stop_sharing_process()
 
+    @override
     async def retire(self) -> None:
         await self._roll_back(immediate=True)
 
+    @override
     async def cleanup(self) -> None:
         """Cancel the background tasks, and shut down the plugin instance."""
         await cancel_and_wait(*self._tasks)
         await self._stop_instance()
 
+    @override
     async def describe(self, path: str) -> Mapping[str, Any]:
         """Return the plugin's help for ``path``. Raises NeedsLeader on a standby node, where the plugin does not
         run.
@@ -127,6 +132,7 @@ class PluginEngine(HostedEngine):
         response = await self._handle(Request("help", path, _NO_STORAGE), "help")
         return (response and response.data) or {}
 
+    @override
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         """Return the route and path parameters for a request, adjusted for the plugin's special paths, such as
         unauthenticated ones. If the active node does not know those yet, start the plugin and raise Unavailable.
@@ -139,6 +145,7 @@ class PluginEngine(HostedEngine):
             raise Unavailable(self._start_error or f"the plugin {self._instance.spec.name} is starting; try again")
         return route, captures
 
+    @override
     def load(self, route: Route, captures: Mapping[str, str], data: Mapping[str, Any]) -> tuple[Params, list[str]]:
         return _NO_PARAMETERS, []
 
@@ -194,6 +201,7 @@ class PluginEngine(HostedEngine):
     async def revoke_secret(self, req: Request, lease: Lease) -> None:
         await self._handle(_with_lease_data(req, lease), "revoke", lease=encode_lease(lease))
 
+    @override
     async def login_role(self, req: Request, p: Any) -> str:
         """Return the role that the plugin resolves for a login request, or an empty string if it has none or fails."""
         try:
@@ -202,6 +210,7 @@ class PluginEngine(HostedEngine):
             return ""
         return str(((response and response.data) or {}).get("role", ""))
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Have the plugin renew a token that it issued. Raises InvalidRequest if it returns no auth data, which is how
         many plugins say that the user or role no longer exists.
@@ -366,18 +375,22 @@ class RevokeOnlyEngine(PluginEngine):
         super().__init__(context, spec, pool)
         self._denial = denial
 
+    @override
     async def setup(self, storage: View) -> None:
         raise InvalidRequest(self._denial)
 
+    @override
     async def resume(self, storage: View) -> None:
         if self.context.active:
             self.context.job("", "mount").fail(
                 f"the mount {self.context.mount_point} is out of service: {self._denial}", severe=True
             )
 
+    @override
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         raise Unavailable(self._denial)
 
+    @override
     async def _send(self, req: Request, op: str, **options: Any) -> backend.HandleRequestReply:
         """Forward a revocation to the plugin. Raises Unavailable for every other operation."""
         if op != "revoke":

@@ -1,7 +1,5 @@
 """Failures of a plugin itself, as opposed to the errors that it reports for a request."""
 
-from __future__ import annotations
-
 from ..common.errors import CaveauError, Unavailable
 
 

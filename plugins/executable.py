@@ -4,8 +4,6 @@ The checksum is computed while copying, and the copy is what runs. Replacing the
 start therefore has no effect.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import hashlib

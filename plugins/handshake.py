@@ -4,8 +4,6 @@ The server generates a certificate for each start, and passes it in the plugin's
 with its socket and its own certificate. Each side then trusts only the other's certificate.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import datetime

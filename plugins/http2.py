@@ -4,12 +4,10 @@
 for flow control windows, and passes each stream's data to the task that reads it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, cast
+from typing import Any, cast, override
 
 from h2 import events
 from h2.config import H2Configuration
@@ -35,6 +33,7 @@ _MAX_BYTES_PER_STEP = 1 << 18  # framing and encrypting a large message in one s
 class _DrainingStateMachine(H2ConnectionStateMachine):
     """Lets open streams finish after a GOAWAY frame (RFC 9113, section 6.8). ``h2`` would reject all further frames."""
 
+    @override
     def process_input(self, input_: ConnectionInputs) -> list[events.Event]:
         return [] if input_ is ConnectionInputs.RECV_GOAWAY else super().process_input(input_)
 
@@ -179,6 +178,7 @@ class Connection(asyncio.Protocol):
 
     # Callbacks of asyncio
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the HTTP/2 connection: send the initial settings, and enlarge the connection's flow-control window."""
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports have a different base class
@@ -186,19 +186,23 @@ class Connection(asyncio.Protocol):
         self._h2.increment_flow_control_window(_CONNECTION_WINDOW_BYTES - self._h2.inbound_flow_control_window)
         self._flush()
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         """Drop the lost transport, and close the connection with its streams."""
         self._transport = None
         self.close()
 
+    @override
     def pause_writing(self) -> None:
         self._writing_paused = True
 
+    @override
     def resume_writing(self) -> None:
         """Wake the senders that are waiting, now that the transport's write buffer has drained."""
         self._writing_paused = False
         self._capacity_changed.set()
 
+    @override
     def data_received(self, data: bytes) -> None:
         """Parse incoming HTTP/2 frames, send the protocol's replies, and dispatch the resulting events. A protocol
         error closes the connection.

@@ -1,7 +1,5 @@
 """The part of a plugin process that serves one mount or one database connection."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

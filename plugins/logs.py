@@ -1,7 +1,5 @@
 """Forwards a plugin's output to the server's log."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

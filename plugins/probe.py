@@ -1,7 +1,5 @@
 """Queries a plugin for its type and version when it is registered."""
 
-from __future__ import annotations
-
 from ..common.errors import CaveauError
 from ..common.records import record_class
 from ..framework.formats.protobuf import Empty

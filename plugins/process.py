@@ -1,7 +1,5 @@
 """A running plugin process, and the connections to and from it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """Restricts the HTTP headers and redirects of a plugin, so that it cannot obtain a client's token through them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 import orjson

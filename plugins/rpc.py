@@ -3,8 +3,6 @@
 ``grpcio`` cannot be used, because its TLS library rejects the P-521 certificates that plugins present.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """What the server needs to know to start a plugin."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Literal
 

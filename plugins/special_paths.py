@@ -1,7 +1,5 @@
 """The paths that a plugin declares as unauthenticated, or as requiring the ``sudo`` capability."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -9,8 +9,6 @@ the deletion is deferred, and committed together with the lease. Older versions 
 storage call belongs to. Their WAL entries are deleted immediately, as in Vault.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from collections.abc import AsyncIterator, Iterable

@@ -3,8 +3,6 @@
 Each mount has its own socket for these calls, so a plugin reaches only what belongs to that mount.
 """
 
-from __future__ import annotations
-
 import orjson
 
 from .. import VAULT_VERSION

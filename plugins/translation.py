@@ -1,7 +1,5 @@
 """Translates requests, responses, leases and errors between the engine framework and the plugin protocol."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib

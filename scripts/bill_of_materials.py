@@ -1,7 +1,5 @@
 """Builds the software bill of materials (CycloneDX 1.6, ECMA-424) of a release from the lock files."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

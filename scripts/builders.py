@@ -1,7 +1,5 @@
 """The programs that build and push container images."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 

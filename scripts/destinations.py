@@ -1,7 +1,5 @@
 """The names under which a release is published, and the instructions that lead a reader there."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from dataclasses import dataclass

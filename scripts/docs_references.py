@@ -1,7 +1,5 @@
 """Checks the references that the strict build of the site cannot see. ``scripts/docs`` runs this."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -8,8 +8,6 @@ has.
 Both servers need the same mounts. Record the differences in server/mounts/operation_names.txt.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

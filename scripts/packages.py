@@ -1,7 +1,5 @@
 """Write the kernel's reading list and the table of the server's areas into docs/development/internals.md."""
 
-from __future__ import annotations
-
 import ast
 import textwrap
 import tomllib

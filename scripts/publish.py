@@ -3,8 +3,6 @@
 It never replaces a published file or image with a different one, so you can repeat it after a failure.
 """
 
-from __future__ import annotations
-
 import argparse
 import filecmp
 import json

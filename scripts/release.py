@@ -3,8 +3,6 @@
 They are built from a clone, so that they contain no uncommitted changes.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

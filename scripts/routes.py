@@ -4,8 +4,6 @@ Run this after you add, move or remove a route of ``sys/`` or ``identity/``, cha
 or the entry points in ``pyproject.toml``.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 import tomllib

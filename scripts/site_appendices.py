@@ -1,7 +1,5 @@
 """Generates the appendices of the documentation site from the data that the tests use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from caveau.tests.differential.intended import INTENDED, Intended

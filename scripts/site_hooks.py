@@ -3,8 +3,6 @@
 Pages are written for the repository, so their links are relative to their own file. The hooks translate these links.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

@@ -3,8 +3,6 @@
 The source is parsed instead of run, because no single server emits every metric.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

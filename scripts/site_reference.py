@@ -1,7 +1,5 @@
 """Generates the CLI reference from the command tree, and the API reference from the route tables, as Markdown."""
 
-from __future__ import annotations
-
 import html
 import json
 import pkgutil

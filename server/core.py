@@ -1,7 +1,5 @@
 """The server's core, without HTTP. A node is sealed, active, or a standby that follows the active node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -10,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from importlib import import_module
 from time import perf_counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from .. import VAULT_VERSION
 from ..common.clock import Clock, as_clock
@@ -175,6 +173,7 @@ class Core(Components):
 
         return self.namespaces is not None and await is_client_origin(self.namespaces, path, origin)
 
+    @override
     async def handle(self, request: LogicalRequest) -> Response:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and request.outcome.span is None:
@@ -224,6 +223,7 @@ class Core(Components):
         finally:
             span.end(failure)
 
+    @override
     def is_public_status(self, request: LogicalRequest) -> bool:
         """Return whether the request reads a public path that is available while sealed, as monitoring does
         constantly.
@@ -241,6 +241,7 @@ class Core(Components):
                 path = self.namespaces.tree.of_request(request.namespace, request.path)[1]
         return path if request.op in ("list", "scan") else path.rstrip("/")
 
+    @override
     def node_local_route(self, request: LogicalRequest) -> Route | None:
         """Return the request's route if the receiving node must handle it, regardless of its role in the cluster."""
         path = self.normalized_path(request)
@@ -263,6 +264,7 @@ class Core(Components):
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.current.cluster["cluster_name"])
 
+    @override
     async def serve(self, *, active: bool) -> None:
         """Load the stored state, and switch request handling over to it.
 
@@ -369,6 +371,7 @@ class Core(Components):
         if self.ha is not None:
             await self.ha.pre_seal()
 
+    @override
     async def suspend(self) -> None:
         """Stop serving requests, as if sealed, and release all loaded state. The caller must hold the seal lock."""
         self.on_role(None)

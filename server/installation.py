@@ -1,7 +1,5 @@
 """The identity of an installation: its cluster's name and ID."""
 
-from __future__ import annotations
-
 import secrets
 import uuid
 from collections.abc import Mapping

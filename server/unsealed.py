@@ -1,7 +1,5 @@
 """The parts of the server that are loaded when it is unsealed. Without them, a sealed server starts much faster."""
 
-from __future__ import annotations
-
 from .access.leases.abandoned import store_abandoned
 from .access.logins import token_auth  # noqa: F401  # every namespace has it
 from .audit.client_counts.counter import ClientCounter

@@ -1,7 +1,5 @@
 """Upgrades the data that other versions have written since this version was last active."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from ..common.errors import DamagedEntry

@@ -1,7 +1,5 @@
 """The versions that have been active in an installation, with the most recently active one last."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Measures the space that is left for a store on the local disk. The methods block."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping, Sequence
 from contextlib import closing

@@ -4,8 +4,6 @@ Findings are the storage's entries in the node's list of problems. The component
 the one that fixes it clears the finding. Use a ``StorageHealth`` only on the thread of the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal

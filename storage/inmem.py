@@ -1,7 +1,5 @@
 """A store in the memory of the process, for ``-dev`` servers and tests."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds and locks the files of a store."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

@@ -1,7 +1,5 @@
 """The marker that keeps a server from starting on a store while ``operator migrate`` or ``adopt`` is copying it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

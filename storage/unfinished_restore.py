@@ -1,7 +1,5 @@
 """Marks a data directory into which a restore is still copying files, because it cannot replace a mount point."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Global fixtures and hooks. No test may block the event loop, and none may be skipped in CI."""
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Rules that hold for every file of the package."""
 
-from __future__ import annotations
-
 import ast
 import gc
 import importlib.util

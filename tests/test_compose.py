@@ -1,7 +1,5 @@
 """The services of ``docker-compose.yml``: a single server that needs no setup, and clusters on Raft and PostgreSQL."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

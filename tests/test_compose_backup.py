@@ -3,8 +3,6 @@
 The Dockerfile's first stage needs a registry, so busybox and mounts of this checkout and its Python replace it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 Nothing is built here. tests/helm has the tests of the chart.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

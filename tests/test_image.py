@@ -1,7 +1,5 @@
 """The image is a drop-in replacement in compose services that were written for Vault's image."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64encode

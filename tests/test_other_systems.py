@@ -3,8 +3,6 @@
 Type stubs determine what to remove. Libraries are imported first, because they have different builds on those systems.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import os

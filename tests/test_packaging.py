@@ -1,7 +1,5 @@
 """Packaging: packages, entry points, lock files, the wheel, and the cost of imports."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

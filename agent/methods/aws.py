@@ -1,12 +1,10 @@
 """The AWS auto-auth method, which uses the identity of an IAM user, an EC2 instance or a pod."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from dataclasses import field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 from uuid import uuid4
 
 from ...cli.http.client import Client
@@ -40,9 +38,11 @@ class Aws(CloudMethod):
     variable = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
 
     @property
+    @override
     def needs_metadata(self) -> bool:
         return self.type == "ec2"
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         """Return the login path and body: the instance's PKCS #7 identity document and a nonce for ``ec2``, or a signed
         STS request for ``iam``. Raises NoCredentials if the request cannot be signed.
@@ -70,6 +70,7 @@ class Aws(CloudMethod):
         except ValueError as error:
             raise NoCredentials(str(error)) from None
 
+    @override
     def has_new_credentials(self) -> bool:
         return self.type == "iam" and self._credentials() != self.used
 

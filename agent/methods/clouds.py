@@ -4,13 +4,11 @@ A machine gets its identity from the cloud's metadata service. That address has 
 only configured hosts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import time
 from collections.abc import Iterator, Mapping
-from typing import Any
+from typing import Any, override
 from urllib.parse import quote, urlencode
 
 from ...cli.http.client import Client
@@ -72,6 +70,7 @@ class CloudMethod(Method):
     def needs_metadata(self) -> bool:
         return True
 
+    @override
     def problems(self) -> Iterator[str]:
         """Yield a message for each configuration error, including a metadata service address that is needed but not
         set.
@@ -97,9 +96,11 @@ class Azure(CloudMethod):
     variable = "AZURE_POD_IDENTITY_AUTHORITY_HOST"
 
     @property
+    @override
     def needs_metadata(self) -> bool:
         return not self.authenticate_from_environment
 
+    @override
     def problems(self) -> Iterator[str]:
         """Yield a message for each configuration error, including conflicting identity IDs and missing ``AZURE_*``
         environment variables.
@@ -112,6 +113,7 @@ class Azure(CloudMethod):
                 if not os.environ.get(name):
                     yield f"needs {name} in the environment"
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         """Return the login path and a body with the role and an Azure access token. If a metadata service is
         configured, the body also identifies the virtual machine.
@@ -176,9 +178,11 @@ class Gcp(CloudMethod):
     variable = "GCE_METADATA_HOST"
 
     @property
+    @override
     def needs_metadata(self) -> bool:
         return self.type == "gce"
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         """Return the login path and a body with the role and a JWT, which comes from the metadata service for ``gce``,
         and is built from the service account's credentials for ``iam``.

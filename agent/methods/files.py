@@ -3,13 +3,11 @@
 The files are read again for each login. Credentials whose file was deleted after reading are kept in memory.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from dataclasses import field
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 from ...cli.http.client import Client
 from ...common.logs.logs import values
@@ -81,6 +79,7 @@ class _SingleSecretMethod(Method):
         self.secret.fetch(self.path, self.what, self.remove, self.follow)
         return self.secret.text
 
+    @override
     def has_new_credentials(self) -> bool:
         return self.secret.has_changed(self.path)
 
@@ -96,6 +95,7 @@ class Jwt(_SingleSecretMethod):
     what = "token"
     required = ("path", "role")
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         return "login", {"role": self.role, "jwt": self.read_secret()}
 
@@ -113,6 +113,7 @@ class Password(_SingleSecretMethod):
     what = "password"
     required = ("username", "password_file_path")
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         return f"login/{self.username}", {"password": self.read_secret()}
 
@@ -126,6 +127,7 @@ class TokenFile(_SingleSecretMethod):
     what = "token"
     required = ("token_file_path",)
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         return "", {"token": self.read_secret()}
 
@@ -136,6 +138,7 @@ class Kubernetes(Method):
     token_path: str = directive(TEXT, SERVICE_ACCOUNT_TOKEN)
     required = ("role",)
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         """Return the login path and a body with the role and the service account token from its file. Raises
         NoCredentials if there is no token.
@@ -157,6 +160,7 @@ class AppRole(Method):
     wrapped: str = field(default="", repr=False)  # a wrapping token that has not been unwrapped yet
     required = ("role_id_file_path",)
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         """Return the login path and a body with the role ID and the secret ID from their files. If so configured,
         delete the secret ID file after reading it, and unwrap the secret ID through ``client``.
@@ -199,6 +203,7 @@ class Certificate(Method):
     check_seconds: float = directive(SECONDS, CREDENTIAL_POLL_SECONDS, "reload_period")
     used: str = ""
 
+    @override
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         """Return the login path and a body with the certificate role's name, if one is set. Record the contents of the
         client certificate, so that a change can be detected.
@@ -206,6 +211,7 @@ class Certificate(Method):
         self.used = read_credential_file(self.client_cert) if self.client_cert else ""
         return "login", {"name": self.name} if self.name else {}
 
+    @override
     def client(self, client: Client) -> Client:
         """Return a copy of ``client`` that uses this method's CA certificate, client certificate and key, where they
         are set.
@@ -215,5 +221,6 @@ class Certificate(Method):
         }
         return client.with_settings(tls=client.settings.tls._replace(**tls_overrides))
 
+    @override
     def has_new_credentials(self) -> bool:
         return self.reload and bool(self.client_cert) and read_credential_file(self.client_cert) not in ("", self.used)

@@ -1,7 +1,5 @@
 """The base class of auto-auth methods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ Only tokens from logins through the agent's listeners are cached, along with the
 with one of those or with the auto-auth token.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import re

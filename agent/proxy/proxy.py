@@ -1,7 +1,5 @@
 """Handles requests from applications, using the server's listener implementation."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
@@ -319,7 +317,7 @@ class Proxy:
             self._static_cache.handle_response(key, *upstream_request, reply)
             self._cache.handle_response(exact_key, path, headers, token, body, reply, self._cache.clock() - requested)
             self._changed.set()
-        except (ResponseTimeout, WriteInterrupted):
+        except ResponseTimeout, WriteInterrupted:
             self._cache.handle_revocation(path, token, body)
             self._static_cache.handle_write(request.method, request.raw_path, headers, body)
             raise

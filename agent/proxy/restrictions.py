@@ -1,7 +1,5 @@
 """Enforces the settings of a listener that hide or limit parts of the server's API."""
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -5,8 +5,6 @@ token that read the secret. It is refreshed periodically with that token, so it 
 token loses access. Entries refresh and expire independently: one that fails or hangs delays no other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
@@ -165,7 +163,7 @@ class StaticSecretCache:
                 entry.needs_recheck = False
                 async with asyncio.timeout(_REFRESH_TIMEOUT_SECONDS):
                     reply = await self._send(entry.method, entry.target, entry.headers, entry.token, b"")
-        except (Unreachable, TimeoutError):
+        except Unreachable, TimeoutError:
             reply = Reply(503, {}, b"")
         finally:
             entry.refreshing = False

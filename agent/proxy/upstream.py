@@ -1,7 +1,5 @@
 """Forwards proxied requests to the server."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import json
@@ -124,7 +122,7 @@ def json_object(body: bytes) -> dict[str, Any]:
     """Parse a body as a JSON object. Returns an empty dict if it is not one."""
     try:
         parsed = json.loads(body) if body else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return parsed if isinstance(parsed, dict) else {}
 
@@ -211,7 +209,7 @@ class Upstream:
                 reply = await self._send_once(
                     method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
                 )
-            except (ResponseTimeout, WriteInterrupted):
+            except ResponseTimeout, WriteInterrupted:
                 raise
             except Unreachable:
                 self._context = None  # the certificates may have been replaced
@@ -330,7 +328,7 @@ async def _stream_body(response: ClientResponse, prefix: bytes) -> AsyncIterator
             if not chunk:
                 return
             yield chunk
-    except (aiohttp.ClientError, OSError):
+    except aiohttp.ClientError, OSError:
         raise ConnectionResetError("the server has closed the connection") from None
     finally:
         response.close()

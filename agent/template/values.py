@@ -1,5 +1,7 @@
 """The values of templates. Most are plain Python values; the classes here stand in for Go types."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import json

@@ -5,6 +5,8 @@ date. Go's library has no base 60, reads numbers like Go literals, and leaves da
 strings here, so that templates can use them as field names.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import contextlib

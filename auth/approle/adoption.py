@@ -4,8 +4,6 @@ The old server stores roles at ``role/<name>``, and secret IDs at ``secret_id/<h
 hashes are ``keyed_hash`` with the role's HMAC key.
 """
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from collections.abc import Mapping

@@ -1,10 +1,8 @@
 """AppRole login, token renewal, and the removal of expired secret IDs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidCredentials, InvalidRequest
 from ...common.formats.cidr import address_in
@@ -68,6 +66,7 @@ class AppRole(RoleSettings, SecretIds):
         self.sweeper.start_if_due(self._sweep)
         return Response(auth=auth)
 
+    @override
     async def login_role(self, req: Request, p: LoginParams) -> str:
         """Return the name of the role with the login's role ID, or an empty string if there is none. The secret ID is
         not checked.
@@ -75,6 +74,7 @@ class AppRole(RoleSettings, SecretIds):
         role = await self.get_role_by_id(req.storage, p.role_id)
         return "" if role is None else role.name
 
+    @override
     async def is_exempt_from_lockout(self, req: Request, p: LoginParams) -> bool:
         """Exempt the secret IDs of join codes. A host with a revoked one would otherwise lock out its replacement."""
         if (role := await self.get_role_by_id(req.storage, p.role_id)) is None:
@@ -111,6 +111,7 @@ class AppRole(RoleSettings, SecretIds):
             entry.updated == entry.created or abs(self.clock.time() - entry.updated) >= _LAST_LOGIN_PRECISION_SECONDS
         )
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the role's current TTLs for a token renewal, even if the role's policies have changed.
         Raises InvalidRequest if the role was deleted.
@@ -141,6 +142,7 @@ class AppRole(RoleSettings, SecretIds):
         """Remove expired secret IDs in the background."""
         return tidying(self.sweeper.start(self._sweep))
 
+    @override
     async def cleanup(self) -> None:
         await self.sweeper.close()
 

@@ -9,13 +9,11 @@ Roles migrated from Vault or OpenBao have an ``hmac_key``. Only the old server's
 available, so their new secret IDs are hashed the same way.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 import uuid
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, MultipleErrors, existing
 from ...common.formats.cidr import check_cidrs
@@ -80,6 +78,7 @@ class Role(StoredRole):
         is_older = not self.uid.startswith(NEW_UID_PREFIX)
         return is_same_account(self.uid, token_uid, if_unknown=if_unknown or is_older) if token_uid else is_older
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the settings contradict each other."""
         if not (self.bind_secret_id or self.secret_id_bound_cidrs or self.settings.token_bound_cidrs):
@@ -106,6 +105,7 @@ class Roles(Engine):
         super().__init__(context)
         self._salt = b""
 
+    @override
     async def setup(self, storage: View) -> None:
         """Load the mount's salt from storage, generating and storing a random one on first use."""
         salt = await storage.get("salt")

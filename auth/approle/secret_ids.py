@@ -5,13 +5,11 @@ Only hashes of secret IDs are stored. ``secret/<role uid>/<hash>`` holds the pro
 which is used to remove expired secret IDs.
 """
 
-from __future__ import annotations
-
 import hmac
 import uuid
 from collections.abc import Sequence
 from dataclasses import field
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -128,6 +126,7 @@ async def _search_accessor(storage: ReadView, uid: str, accessor: str) -> str:
 
 
 class _AccessorRepairRules(RepairRules):
+    @override
     async def reconcile(self, storage: ReadView, key: str, older: bytes | None, now: float) -> bytes | None:
         """Rebuild a discarded accessor, without which its secret ID would work but not be listed."""
         if older is not None or not key.startswith("accessor/"):

@@ -4,8 +4,6 @@ They are generated from the ``_SETTINGS`` table, since all are read, written and
 setting restores its default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Cross-account access: the STS role to assume for each AWS account (``config/sts/ACCOUNT_ID``)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Migrates the configuration, roles, identity access list and role tag deny list from Vault and OpenBao."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Mapping
 from dataclasses import replace

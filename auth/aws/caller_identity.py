@@ -3,8 +3,6 @@
 The request is rebuilt from the parts that STS verifies, so a client cannot make the server send any other request.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -3,8 +3,6 @@
 Those of most regions are built in (docs.aws.amazon.com/AWSEC2/latest/UserGuide/regions-certs.html).
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Any
 

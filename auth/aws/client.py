@@ -1,10 +1,8 @@
 """The AWS client configuration (``config/client``): credentials and endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.aws.config import AwsConfig
 from ...clouds.aws.rotation import AwsRoot
@@ -31,6 +29,7 @@ class Client(AwsConfig):
     ] = ()
     had_sts_headers: bool = later_field(False, ignorable=True)
 
+    @override
     def endpoints(self) -> Sequence[tuple[str, str]]:
         return [("endpoint", self.endpoint), *AwsConfig.endpoints(self)]
 

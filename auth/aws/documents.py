@@ -1,7 +1,5 @@
 """EC2 instance identity documents, which Amazon signs with PKCS #7 (RFC 5652) or with a detached signature."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Callable, Mapping, Sequence

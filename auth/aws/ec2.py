@@ -3,8 +3,6 @@
 Anyone who obtains the document could replay it, so an instance must present the same nonce at every later login.
 """
 
-from __future__ import annotations
-
 import hmac
 import uuid
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """``iam`` logins, in which an IAM user or role signs a ``GetCallerIdentity`` request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ...clouds.aws.arn import Principal

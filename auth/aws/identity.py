@@ -1,8 +1,6 @@
 """The identity configuration (``config/identity``), which selects the entity alias and metadata of logins."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -50,6 +48,7 @@ class Identity(Settings):
         tuple[str, ...], Field("Metadata of ec2 logins; default: account_id and auth_type.", _EC2_METADATA.wire)
     ] = _EC2_METADATA.default_fields
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting that selects the entity alias has an unsupported value."""
         for name, allowed in _ALIASES.items():

@@ -1,7 +1,5 @@
 """Looks up EC2 instances and checks them against the constraints of a role."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from ...clouds.aws.arn import Principal

@@ -1,9 +1,7 @@
 """The login endpoint for the ``iam`` and ``ec2`` auth types."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...framework import Auth, Field, Params, Request, Response, update
@@ -55,6 +53,7 @@ class AwsLogins(IamLogins, Ec2Logins):
         nonce = p.nonce if "nonce" in p.given else None
         return Response(auth=await self.ec2_login(req, p.role or document.ami, document, nonce))
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         """Convert the internal data and metadata of a token migrated from Vault or OpenBao to the data needed to renew
         it.
@@ -63,6 +62,7 @@ class AwsLogins(IamLogins, Ec2Logins):
 
         return adopted_login(internal, meta)
 
+    @override
     async def login_role(self, req: Request, p: LoginParams) -> str:
         """Return the name of the role that a login requests. Without ``role``, verify the caller's identity and return
         the lowercase name of the IAM principal, or the instance's AMI ID.
@@ -75,6 +75,7 @@ class AwsLogins(IamLogins, Ec2Logins):
             ).name.lower()
         return (await self.verify_document(req.storage, p.identity, p.signature, p.pkcs7)).ami
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         return await (self.renew_iam if "principal" in auth.internal else self.renew_ec2)(req, auth)
 

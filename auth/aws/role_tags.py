@@ -2,8 +2,6 @@
 ``roletag-denylist``).
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets

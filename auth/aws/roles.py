@@ -1,11 +1,9 @@
 """Roles (``role/NAME``), which define the IAM principals or EC2 instances that may log in, and their token settings."""
 
-from __future__ import annotations
-
 import secrets
 import uuid
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.aws.api import AwsError
 from ...clouds.aws.arn import Principal
@@ -87,12 +85,14 @@ class Role(StoredRole):
         bool, Field("Allow an instance to log in only once, until its entry in identity-accesslist is deleted.")
     ] = False
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, including its role ID and the IDs of its bound IAM principals."""
         return StoredRole.wire(self) | {
             "role_id": self.role_id, "bound_iam_principal_id": self.bound_iam_principal_id
         }  # fmt: skip
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         ec2 = self.auth_type == "ec2"

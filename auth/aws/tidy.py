@@ -3,8 +3,6 @@
 Expired entries are removed hourly (``config/tidy/LIST``) or on request (``tidy/LIST``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any

@@ -1,11 +1,9 @@
 """The Azure connection settings and the expected token audience (``config``)."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.azure.config import AzureAccess
 from ...clouds.azure.rotation import RotatedApplication
@@ -36,6 +34,7 @@ class Config(AzureAccess):
     ] = 4
     max_retry_delay: Annotated[int, Field("Maximum delay between retries.", SIGNED_SECONDS)] = 60
 
+    @override
     def with_defaults(self) -> Config:
         """Return a copy with missing settings filled in from the environment. Raises InvalidRequest if neither
         ``resource`` nor ``AZURE_AD_RESOURCE`` is set.
@@ -47,6 +46,7 @@ class Config(AzureAccess):
         return replace(completed, resource=resource)
 
     @property
+    @override
     def retries(self) -> Mapping[str, Any]:
         return {"most": self.max_retries, "first": max(self.retry_delay, 0), "longest": max(self.max_retry_delay, 0)}
 

@@ -1,8 +1,7 @@
 """Login with an access token from the Microsoft identity platform."""
 
-from __future__ import annotations
-
 from dataclasses import replace
+from typing import override
 
 from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Context, Request, Response, update
@@ -49,9 +48,11 @@ class AzureLogins(Roles):
         )
         return Response(auth=replace(auth, group_aliases=identity.groups))
 
+    @override
     async def login_role(self, req: Request, p: LoginParams) -> str:
         return p.role
 
+    @override
     async def cleanup(self) -> None:
         """Release the mount's resources, including the cached keys that verify access tokens."""
         await super().cleanup()

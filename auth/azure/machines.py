@@ -1,7 +1,5 @@
 """Checks that an identity belongs to a machine that a role allows, or is itself in an allowed resource group."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

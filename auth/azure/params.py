@@ -1,7 +1,5 @@
 """The parameters of a login."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ...framework import Field, Params

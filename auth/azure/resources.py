@@ -1,7 +1,5 @@
 """Queries Azure Resource Manager for the managed identities of virtual machines and other resources."""
 
-from __future__ import annotations
-
 import re
 
 from ...clouds.azure.api import AzureClient

@@ -1,8 +1,6 @@
 """Roles (``role/NAME``), which define the identities that may log in, and their token settings."""
 
-from __future__ import annotations
-
-from typing import Annotated
+from typing import Annotated, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -44,6 +42,7 @@ class Role(StoredRole):
             self.bound_subscription_ids or self.bound_resource_groups or self.bound_locations or self.bound_scale_sets
         )
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the role would allow any identity."""
         if not (self.bound_service_principal_ids or self.bound_group_ids or self.has_machine_bindings):

@@ -5,8 +5,6 @@ The manifest of the application that represents Caveau in Azure selects the vers
 ID. See learn.microsoft.com/entra/identity-platform/access-token-claims-reference.
 """
 
-from __future__ import annotations
-
 import re
 
 from ...clouds.azure_hosts import get_cloud

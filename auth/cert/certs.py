@@ -1,9 +1,7 @@
 """Certificate roles (``certs/NAME``), which define the certificates that may log in, and the ``config`` endpoint."""
 
-from __future__ import annotations
-
 from functools import lru_cache
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from cryptography import x509
 
@@ -124,6 +122,7 @@ class Entry(StoredRole):
         """The number of times to retry an OCSP request: ``ocsp_max_retries``, clamped to the supported range."""
         return min(max(self.ocsp_max_retries, 0), _MAX_OCSP_RETRIES)
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a certificate is missing or cannot be parsed."""
         if not self.certificate:
@@ -178,6 +177,7 @@ class Entries(Engine):
         self.client = HttpClient()
         self.crls = Crls(context, self.client)
 
+    @override
     async def cleanup(self) -> None:
         await self.crls.close()
         await self.client.close()

@@ -1,7 +1,5 @@
 """Finds the chain from a client certificate to a trusted one (RFC 5280 section 6.1)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

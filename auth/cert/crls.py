@@ -1,7 +1,5 @@
 """Certificate revocation lists (CRLs): ``crls/NAME``. They are uploaded, or fetched from a URL and kept up to date."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from functools import partial

@@ -1,12 +1,10 @@
 """Login with the client certificate of the TLS connection."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -60,6 +58,7 @@ class CertLogins(Entries):
             )
         )
 
+    @override
     async def login_role(self, req: Request, p: LoginParams) -> str:
         """Return the certificate role that a login names, or else the first role that trusts the client certificate and
         whose constraints it meets. Returns an empty string if none matches.
@@ -84,6 +83,7 @@ class CertLogins(Entries):
         entry = await self.get_entry(storage, account[0])
         return None if entry is None else entry.settings.token_policies
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the certificate role's current TTLs for a token renewal. Raises InvalidRequest if the
         role was deleted or its policies have changed.
@@ -103,6 +103,7 @@ class CertLogins(Entries):
             raise InvalidRequest("the certificate role of this token has been deleted, so the token cannot be renewed")
         return entry.settings.renewed(auth)
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         """Convert the data of a token migrated from Vault or OpenBao to what a renewal needs: the role name, and the
         key IDs (and, if necessary, serial number) that identify the login certificate.

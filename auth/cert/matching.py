@@ -1,7 +1,5 @@
 """Pure functions that check a client certificate against the constraints of a certificate role."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks the revocation status of certificates with OCSP (RFC 6960)."""
 
-from __future__ import annotations
-
 import math
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence

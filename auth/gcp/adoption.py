@@ -1,7 +1,5 @@
 """Migrates the configuration and roles of the ``gcp`` auth method from Vault and OpenBao."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,8 +1,6 @@
 """The Google Cloud connection settings, and the mapping of logins to entity aliases (``config``)."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.gcp.config import GoogleConfig, parse_key
 from ...clouds.gcp.rotation import GoogleRotation
@@ -47,6 +45,7 @@ class Config(GoogleConfig):
         tuple[str, ...], Field("Metadata of logins with roles of the type gce; default: all.", _GCE_METADATA.wire)
     ] = _GCE_METADATA.default_fields
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid."""
         for name, allowed in _ALIASES.items():

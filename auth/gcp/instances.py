@@ -1,7 +1,5 @@
 """Looks up Compute Engine instances, their instance groups and the ancestry of their projects."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from urllib.parse import quote
 

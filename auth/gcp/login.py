@@ -1,10 +1,8 @@
 """Login for service accounts (role type ``iam``) and instances (role type ``gce``)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.gcp.api import GoogleClient, ServiceAccount
 from ...common.errors import InvalidRequest, PermissionDenied
@@ -69,9 +67,11 @@ class GcpLogins(Roles):
         may_be_denied_instance = token.by_google and not role.allow_gce_inference
         return Response(auth=auth, warnings=[_UNKNOWN_SOURCE_WARNING] if may_be_denied_instance else [])
 
+    @override
     async def login_role(self, req: Request, p: LoginParams) -> str:
         return p.role
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Check with Google Cloud that the token's service account and instance still satisfy its role, and return
         ``auth`` with the role's current TTLs for the renewal.
@@ -82,6 +82,7 @@ class GcpLogins(Roles):
         await _authorize(google, role, account, from_stored(Instance, instance_fields) if instance_fields else None)
         return role.settings.renewed(auth)
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         """Convert the internal data and metadata of a token migrated from Vault or OpenBao to the data needed to renew
         it.
@@ -99,6 +100,7 @@ class GcpLogins(Roles):
                 await old[1].close()
         return self._cached_verifier[1]
 
+    @override
     async def cleanup(self) -> None:
         """Release the mount's resources, including the cached JWT verifier."""
         await super().cleanup()

@@ -1,10 +1,8 @@
 """Roles (``role/NAME``), which define the service accounts or instances that may log in, and their token settings."""
 
-from __future__ import annotations
-
 import uuid
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -105,6 +103,7 @@ class Role(StoredRole):
     def labels(self) -> dict[str, str]:
         return dict(label.split(":", 1) for label in self.bound_labels)
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, with its role ID and without the fields that apply only to the other
         role type.
@@ -115,6 +114,7 @@ class Role(StoredRole):
         }
         return data | {"role_id": self.role_id} | ({"bound_labels": self.labels} if self.labels else {})
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if self.type not in _FIELDS_BY_TYPE:

@@ -1,7 +1,5 @@
 """Verifies login JWTs: identity tokens signed by Google, and tokens signed by a service account."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Migrates the configuration and roles of the ``jwt`` and ``oidc`` auth methods from Vault and OpenBao."""
 
-from __future__ import annotations
-
 import orjson
 
 from ...common.errors import CaveauError

@@ -3,12 +3,10 @@
 A role's CEL program decides who can log in, and returns the token settings.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field, replace
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, override
 
 import orjson
 
@@ -133,6 +131,7 @@ class CelLogins(CelEngine, OidcLogins):
             raise InvalidRequest(f"{_ERROR_PREFIX}CEL program '{name}' must return a pb.Auth, a string or false")
         return Response(auth=_build_auth(result.value, name))
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the TTLs for a token renewal. A token from a CEL role keeps the TTLs of its login, and
         the program does not run again. Raises InvalidRequest if the role was deleted.
@@ -144,15 +143,18 @@ class CelLogins(CelEngine, OidcLogins):
         ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # Older tokens lack these fields.
         return replace(auth, ttl=ttl, max_ttl=max_ttl)
 
+    @override
     def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return ("cel", internal["cel_role"]) if "cel_role" in internal else super().login_account(internal)
 
+    @override
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         match account:
             case "cel", name:
                 return await self.cel_role(storage, name) is not None
         return await super().has_account(storage, account)
 
+    @override
     async def account_policies(
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
     ) -> Sequence[str] | None:

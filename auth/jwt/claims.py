@@ -1,7 +1,5 @@
 """Pure functions that validate the claims of a JWT and extract login data from them."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping, Sequence

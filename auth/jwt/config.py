@@ -1,11 +1,9 @@
 """The stored configuration of the token issuer."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping, Sequence
 from dataclasses import field
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -73,6 +71,7 @@ class Config(Settings):
         Mapping[str, Any], Field("Provider-specific settings. The provider key names the provider.", OBJECT)
     ] = field(default_factory=dict, repr=False)
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, with the secrets in ``provider_config`` redacted."""
         data = Settings.wire(self)
@@ -84,6 +83,7 @@ class Config(Settings):
             "status": "valid",
         }
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if sum(1 for name in _KEY_SOURCES if getattr(self, name)) != 1:

@@ -1,7 +1,5 @@
 """The endpoints that configure the token issuer: ``config``."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ...common.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """The public keys that verify JWTs, which are either configured statically or fetched from the issuer and cached."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Mapping, Sequence

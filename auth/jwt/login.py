@@ -1,9 +1,7 @@
 """Login with a JWT sent by the client."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...framework import Field, Params, Request, Response, update
@@ -38,12 +36,14 @@ class JwtLogins(CelLogins):
         tokens = {"access_token": p.distributed_claim_access_token}
         return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         """Return the data needed to renew a token migrated from Vault or OpenBao: the name of its role or CEL role."""
         if internal.get("role_type") == "cel":
             return {"cel_role": internal["role"]}
         return {"role": internal.get("role", "")}
 
+    @override
     async def login_role(self, req: Request, p: LoginParams | CallbackParams | PollParams) -> str:
         """Return the name of the role that a login requests. OIDC callbacks and polls carry it in the encrypted
         ``state``; JWT logins use ``role``, or else the configured default role.

@@ -1,10 +1,8 @@
 """Logic shared by JWT, CEL and OIDC logins: token verification, and building the response from a role and claims."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Context, Request, Response
@@ -107,6 +105,7 @@ class LoginBase(Roles):
             auth = dataclasses.replace(auth, group_aliases=groups or [])
         return Response(auth=auth, warnings=warnings)
 
+    @override
     async def cleanup(self) -> None:
         if self._keys is not None:
             await self._keys.close()

@@ -6,14 +6,12 @@ server. With ``device``, there is no redirect. In the last two modes, the client
 complete.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import urlencode
 
 import orjson
@@ -70,6 +68,7 @@ class OidcLogins(LoginBase):
         super().__init__(context)
         self._in_progress: set[State] = set()
 
+    @override
     async def setup(self, storage: View) -> None:
         await states.ensure_key(storage)
 

@@ -1,7 +1,5 @@
 """The HTML pages that users see when an OIDC provider redirects their browser to this server."""
 
-from __future__ import annotations
-
 import html
 
 from ...framework import Response

@@ -1,7 +1,5 @@
 """A client for the endpoints of an OIDC provider."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from base64 import b64encode

@@ -1,11 +1,9 @@
 """Roles (``role/NAME``), which define the JWTs that may log in, and the settings of the tokens issued for them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, override
 
 from ...common.errors import InvalidRequest
 from ...common.formats.redirect_uris import redirects_warning
@@ -106,6 +104,7 @@ class Role(StoredRole):
         bool, Field("Whether {{ .claim }} in token_policies is replaced by the value of the claim.")
     ] = False
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, omitting ``poll_interval`` if it is not set."""
         data = StoredRole.wire(self)
@@ -113,6 +112,7 @@ class Role(StoredRole):
             del data["poll_interval"]
         return data
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if self.role_type not in _ROLE_TYPES:

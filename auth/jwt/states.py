@@ -4,8 +4,6 @@ The server does not store this state, so unfinished logins cannot fill the stora
 complete a login. A ``state`` is recorded only once used, until it expires, to prevent replay.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from base64 import urlsafe_b64decode

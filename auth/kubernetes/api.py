@@ -1,7 +1,5 @@
 """Queries the Kubernetes API server about tokens, namespaces and service accounts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

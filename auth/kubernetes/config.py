@@ -1,11 +1,9 @@
 """The connection to the Kubernetes API server: ``config``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import field
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.clock import rfc3339
 from ...common.errors import InvalidRequest, StorageDamaged
@@ -58,9 +56,11 @@ class Config(Cluster):
         ),
     ] = False
 
+    @override
     def wire(self) -> dict[str, Any]:
         return Settings.wire(self) | {"token_reviewer_jwt_set": bool(self.token_reviewer_jwt)}
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.kubernetes_host:
@@ -89,6 +89,7 @@ class ConfigRoutes(ReadableConfig[Config]):
     def reviewer_rejection(self) -> Job:
         return self.context.job("login", "reviewer_token")
 
+    @override
     async def setup(self, storage: View) -> None:
         await super().setup(storage)
         with suppress(StorageDamaged):  # The mount must start, so that the configuration can be written again.

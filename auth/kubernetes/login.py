@@ -1,8 +1,6 @@
 """Login with a service account token."""
 
-from __future__ import annotations
-
-from typing import Annotated
+from typing import Annotated, override
 
 from ...common.errors import InvalidRequest, LoginRefused
 from ...common.formats.globs import matches
@@ -78,6 +76,7 @@ class Kubernetes(Roles):
             )
         )
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         renewed = await super().renew_login(req, auth)
         config = await self.config(req.storage)
@@ -88,9 +87,11 @@ class Kubernetes(Roles):
             self._unchecked.warn(req.mount_point, problem, self.clock.monotonic())
         return renewed
 
+    @override
     async def login_role(self, req: Request, p: LoginParams) -> str:
         return p.role.lower()
 
+    @override
     async def cleanup(self) -> None:
         self.reviewer_expiry.stop()
         if self._reviewer is not None:

@@ -4,8 +4,6 @@ The server reads the service account from the API server. ``system:auth-delegato
 is another TokenReview of the login's JWT. The JWT is a reusable credential, and is stored only for that fallback.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lists the reviewer token as a problem before it expires, because all logins fail from then on."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

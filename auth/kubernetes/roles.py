@@ -1,9 +1,7 @@
 """Roles (``role/NAME``), which define the service accounts that may log in, and their token settings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.formats.globs import matches
@@ -50,6 +48,7 @@ class Role(StoredRole):
         ),
     ] = "serviceaccount_uid"
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, omitting ``audience`` if it is not set."""
         data = StoredRole.wire(self)
@@ -57,6 +56,7 @@ class Role(StoredRole):
             del data["audience"]
         return data
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
         if not self.bound_service_account_names:

@@ -1,7 +1,5 @@
 """Parses service account tokens, which are JWTs signed by the API server."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Migrates the configuration, users and groups of the ``ldap`` auth method from Vault and OpenBao."""
 
-from __future__ import annotations
-
 from ...framework.adoption import NewMount, OldMount
 from ...framework.storage import View
 from ..adoption import adopt_entry, adopt_members

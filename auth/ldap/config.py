@@ -1,12 +1,10 @@
 """The LDAP connection settings and the user and group searches (``config``)."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -143,6 +141,7 @@ class Config(StoredRole, DirectorySettings):
         return self
 
     @property
+    @override
     def all_urls(self) -> list[str]:
         return [*self.urls, *split_urls(self.rotation_url)]
 
@@ -168,6 +167,7 @@ class Config(StoredRole, DirectorySettings):
         any_user = render_filter(self.search_filter, {"UserAttr": attribute, "Username": "*"})
         return [Search("userdn", self.userdn, any_user), *([Search("groupdn", self.groupdn)] if self.groupdn else [])]
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, without the client TLS certificate and with ``userattr`` in
         lowercase.
@@ -192,6 +192,7 @@ class Config(StoredRole, DirectorySettings):
             warnings.append("userfilter cannot be checked without userdn, so every login is denied")
         return warnings
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid."""
         self.check_directory()

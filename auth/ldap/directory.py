@@ -3,8 +3,6 @@
 ``Directory`` escapes user input in filters and DNs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

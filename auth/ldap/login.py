@@ -1,11 +1,9 @@
 """Login with a username and password that are verified by the LDAP directory."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, override
 
 from ...common.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
 from ...framework import Auth, Context, Field, Params, Request, Response, update
@@ -21,7 +19,6 @@ from .members import Members
 if TYPE_CHECKING:
     from .directory import Directory, User
 
-T = TypeVar("T")
 _log = logging.getLogger(__name__)
 _BIND_FAILED_MESSAGE = "ldap operation failed: failed to bind as user"
 
@@ -62,6 +59,7 @@ class LoginRoutes(Members):
         auth.profile_name, auth.profile_email = name, user.email
         return Response(data={}, auth=replace(auth, policies=[*auth.policies, *policies], group_aliases=groups))
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Renew a token by authenticating again with the stored password.
 
@@ -83,9 +81,11 @@ class LoginRoutes(Members):
             return None
         return [*config.settings.token_policies, *await self.mapped_policies(storage, account[0], issued)]
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
 
+    @override
     async def cleanup(self) -> None:
         self._threads.close()
 
@@ -103,7 +103,7 @@ class LoginRoutes(Members):
         except CredentialsRejected as error:
             raise InvalidCredentials(_BIND_FAILED_MESSAGE, known=error.known) from None
 
-    async def run_ldap(self, config: Config, work: Callable[[Directory], T]) -> T:
+    async def run_ldap[T](self, config: Config, work: Callable[[Directory], T]) -> T:
         """Run ``work`` with a directory connection in a thread, within the configured timeouts.
 
         Raises ServiceFailed if the directory fails. The cause is logged but not returned to the client.

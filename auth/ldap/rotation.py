@@ -1,12 +1,11 @@
 """Rotates ``bindpass``, the password of the bind account, on request (``config/rotate-root``) or on a schedule."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets
 from dataclasses import replace
 from functools import partial
+from typing import override
 
 from ...common.errors import CaveauError, InvalidRequest, Unavailable
 from ...framework import Context, Intent, NoParams, Request, recover, update
@@ -31,6 +30,7 @@ class LdapLogins(LoginRoutes):
         """Rotate bindpass to a random password that only this server knows."""
         await self._rotate()
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Rotate ``bindpass`` if it is due, and schedule a retry if that fails."""
         try:

@@ -1,7 +1,5 @@
 """Migrates the configuration, users and groups of the ``okta`` auth method from Vault and OpenBao."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A client for Okta's Authentication API (https://developer.okta.com/docs/reference/api/authn/) and user groups."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

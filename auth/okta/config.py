@@ -1,10 +1,8 @@
 """The Okta organization that users belong to (``config``)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
@@ -48,6 +46,7 @@ class Config(StoredRole):
         """
         return f"https://{self.org_name}.{self.base_url or _DEFAULT_DOMAIN}"
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.org_name:
@@ -57,6 +56,7 @@ class Config(StoredRole):
         if self.base_url and not _HOST.fullmatch(self.base_url):
             raise InvalidRequest("base_url must be the domain without the organization, such as oktapreview.com")
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, with ``organization`` as an alias of ``org_name`` and without
         an unset ``base_url``.

@@ -1,11 +1,9 @@
 """Login with a username, a password and optionally an MFA factor, all verified by Okta."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied, ServiceUnreachable
 from ...common.records import record_class
@@ -61,6 +59,7 @@ class OktaLogins(Members, ConfigRoutes):
         self._challenge_numbers: dict[str, int] = {}  # Correct choices of pending number challenges, by login nonce.
         self._pending_pushes: set[str] = set()  # IDs of the users with a pending push.
 
+    @override
     async def cleanup(self) -> None:
         await self._client.close()
 
@@ -92,6 +91,7 @@ class OktaLogins(Members, ConfigRoutes):
         auth.policies += policies
         return Response(auth=replace(auth, group_aliases=groups), warnings=user.warnings)
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Renew a token by authenticating again with the stored password. Okta may send another push notification."""
         config = await self._require_config(req.storage)
@@ -101,6 +101,7 @@ class OktaLogins(Members, ConfigRoutes):
         policies, groups = await self.resolve_policies_and_groups(req.storage, name, user.groups or ())
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
 
+    @override
     def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return (_mapped_name(internal),)
 
@@ -112,6 +113,7 @@ class OktaLogins(Members, ConfigRoutes):
             return None
         return [*config.settings.token_policies, *await self.mapped_policies(storage, account[0], issued)]
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
 

@@ -1,8 +1,6 @@
 """Users and groups with policies: ``users/NAME`` and ``groups/NAME``."""
 
-from __future__ import annotations
-
-from typing import Any
+from typing import Any, override
 
 from ...framework import Request, list_, read, update
 from ...framework.params import PageParams
@@ -15,18 +13,21 @@ class Members(members.Members):
     """
 
     @list_("users")
+    @override
     async def list_users(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the users that have a policy mapping."""
         names = (await super().list_users(req, PageParams(after=p.after.lower(), limit=p.limit)))["keys"]
         return {"keys": [(await self.get_member(req.storage, "user", name) or {}).get("name", name) for name in names]}
 
     @read("users/{name:some}")
+    @override
     async def read_user(self, req: Request, p: members.Name) -> dict[str, Any]:
         """Read the policies and groups of a user."""
         user = await super().read_user(req, p)
         return {"policies": user["policies"], "groups": user["groups"]}
 
     @update("users/{name:some}")
+    @override
     async def write_user(self, req: Request, p: members.UserParams) -> None:
         """Set the policies and groups of a user. The user need not exist yet.
 

@@ -1,7 +1,5 @@
 """Migrates the configuration and users of the ``radius`` auth method from Vault and OpenBao."""
 
-from __future__ import annotations
-
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount
 from ..adoption import adopt_entry, adopt_members

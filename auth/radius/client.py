@@ -1,10 +1,8 @@
 """A RADIUS client that verifies passwords (RFC 2865)."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
-from typing import Any
+from typing import Any, override
 
 from pyrad.packet import AccessAccept, AccessChallenge, AuthPacket, PacketError
 
@@ -76,6 +74,7 @@ class _Exchange(asyncio.DatagramProtocol):
         self.response: asyncio.Future[AuthPacket] = asyncio.get_running_loop().create_future()
         self.discard_reason = ""
 
+    @override
     def datagram_received(self, data: bytes, address: Any) -> None:
         """Resolve ``response`` with the first authentic reply. For any other packet, set ``discard_reason``."""
         if self.response.done():
@@ -94,6 +93,7 @@ class _Exchange(asyncio.DatagramProtocol):
         except PacketError, ValueError:
             self.discard_reason = "its response is not a RADIUS packet"
 
+    @override
     def error_received(self, error: Exception) -> None:
         if not self.response.done():
             self.response.set_exception(error)

@@ -1,10 +1,8 @@
 """The connection settings for the RADIUS server (``config``)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import field
-from typing import Annotated
+from typing import Annotated, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -38,6 +36,7 @@ class Config(StoredRole):
         bool, Field("If true, reject responses without a Message-Authenticator, which can be forged (CVE-2024-3596).")
     ] = True
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is missing or invalid."""
         for name in ("host", "secret"):

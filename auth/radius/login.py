@@ -1,9 +1,7 @@
 """RADIUS login, and the policy mappings of users (``users/NAME``)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceUnreachable
 from ...framework import Auth, Field, Params, Request, Response, update
@@ -56,6 +54,7 @@ class RadiusLogins(Users, ConfigRoutes):
         auth.policies += policies
         return Response(auth=auth)
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Renew a token by authenticating again with the stored password.
 
@@ -74,6 +73,7 @@ class RadiusLogins(Users, ConfigRoutes):
             return None
         return [*config.settings.token_policies, *await self._user_policies(storage, config, account[0])]
 
+    @override
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
 

@@ -1,7 +1,5 @@
 """Policies, tokens and leases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from session import Operation, Session, scenario

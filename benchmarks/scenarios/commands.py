@@ -1,7 +1,5 @@
 """The CLI and the agent of each product. The CPU time is that of the command and the server together."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

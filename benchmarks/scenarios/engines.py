@@ -1,7 +1,5 @@
 """The transit, PKI, SSH and TOTP engines."""
 
-from __future__ import annotations
-
 import base64
 import time
 from collections.abc import Iterator

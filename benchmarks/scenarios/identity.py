@@ -1,7 +1,5 @@
 """Entities, groups and the OIDC provider."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from urllib.parse import urlencode
 

@@ -1,7 +1,5 @@
 """Key-value secrets, cubbyholes and response wrapping."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from servers import enable_kv_v2

@@ -1,7 +1,5 @@
 """The auth methods that need no other server."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

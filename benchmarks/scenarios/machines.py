@@ -1,7 +1,5 @@
 """Machines, users, forward auth and problems, which OpenBao lacks."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """The server's CPU time for the requests that each page of the web UI sends, in a real browser."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from servers import enable_kv_v2

@@ -1,7 +1,5 @@
 """Mounts, namespaces, metrics, snapshots, and starting a server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,5 +1,7 @@
 """``kv history`` and ``kv diff``. The client compares the versions, so the metadata reveals no field names."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 from typing import Any, NamedTuple

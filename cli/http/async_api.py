@@ -2,6 +2,8 @@
 copy``.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import asyncio

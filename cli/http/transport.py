@@ -1,5 +1,7 @@
 """A single HTTP exchange over TCP, TLS or a Unix socket, with the standard library."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import http.client

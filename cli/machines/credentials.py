@@ -1,5 +1,7 @@
 """The credentials that ``caveau machine join`` stores on a host, and the client that uses them."""
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import json

@@ -3,13 +3,10 @@
 If the configuration has no credentials, the server's ambient credentials are used, but only for Amazon's own hosts.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Generic, TypeVar
 from urllib.parse import urlencode, urlsplit
 from xml.etree import ElementTree
 
@@ -26,7 +23,6 @@ from .identity import AmbientCredentials
 from .signature import Credentials, sign_request
 
 Element = ElementTree.Element
-C = TypeVar("C", bound=AwsConfig)
 
 FORM_CONTENT_TYPE = "application/x-www-form-urlencoded; charset=utf-8"
 NO_SUCH_ENTITY = "NoSuchEntity"
@@ -66,7 +62,7 @@ class AssumedRole:
     session: str = "caveau"
 
 
-class AwsApi(Generic[C]):
+class AwsApi[C: AwsConfig]:
     """An AWS client that caches the credentials of assumed roles."""
 
     def __init__(self, config: C, clock: Clock, http: BaseHttpClient, *, server_credentials: Permission) -> None:

@@ -1,7 +1,5 @@
 """Parses the ARNs of IAM principals."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from ...common.errors import InvalidRequest

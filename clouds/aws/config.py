@@ -1,7 +1,5 @@
 """The AWS connection settings that secrets engines and auth methods share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field, replace
 from typing import Annotated, Self

@@ -5,8 +5,6 @@ an ECS task from the ECS agent, and an EC2 instance from its metadata service (I
 and ECS set, select the source and its address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -195,5 +193,5 @@ def _parse_credentials(response: str, *path: str) -> ExpiringCredentials:
         return credentials, (
             parse_rfc3339(expires) if isinstance(expires, str) else float(expires)
         ) - _EXPIRY_MARGIN_SECONDS
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         raise ValueError("the AWS response contains no credentials") from None

@@ -1,11 +1,9 @@
 """Rotates the root access key of an AWS mount, on request (``config/rotate-root``) or on a schedule."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, override
 
 from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient
@@ -19,10 +17,11 @@ from ..eventual_consistency import EventuallyConsistent
 from ..lost_keys import UnstoredKeys
 from ..rotated_secret import RotatedSecret
 from .access_keys import create_intended_key, delete_access_key, list_access_keys
-from .api import NO_SUCH_ENTITY, AwsApi, AwsError, C
+from .api import NO_SUCH_ENTITY, AwsApi, AwsError
+from .config import AwsConfig
 
 
-class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
+class AwsRoot[C: AwsConfig](EventuallyConsistent, RotatedSecret[C]):
     """Base class of secrets engines and auth methods that call AWS with a configured, rotatable access key."""
 
     secret = ("access_key", "secret_key")
@@ -34,6 +33,7 @@ class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
         self._rotation_lock = asyncio.Lock()
         self.unstored_keys = UnstoredKeys(self)
 
+    @override
     async def cleanup(self) -> None:
         await self._http.close()
 
@@ -56,9 +56,11 @@ class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
         key = await self.rotate_secret()
         return Response({"access_key": key}, warnings=["The old access key is used for another minute."])
 
+    @override
     def rotation_addresses(self, config: C) -> tuple[str, ...]:
         return (config.iam_endpoint,)
 
+    @override
     async def prepare_rotation(self, config: C) -> str:
         """Return the name of the IAM user, after checking that it has room for another access key."""
         api = self._create_client(config)
@@ -69,6 +71,7 @@ class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
             )
         return user
 
+    @override
     async def rotate_secret(self) -> str:
         """Create a new access key, store it as pending, and return its ID."""
         async with self._rotation_lock:
@@ -96,6 +99,7 @@ class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
             if lost_key := await self.unstored_keys.find(intent, user, await list_access_keys(api, user), known):
                 await delete_access_key(api, user, lost_key)
 
+    @override
     def with_new_secret(self, config: C, pending: Mapping[str, Any]) -> C | None:
         """Return the configuration with the new access key of the ``pending`` rotation, or None if it has since been
         given an unrelated key.
@@ -105,6 +109,7 @@ class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
             return replace(config, access_key=pending["new"], secret_key=pending["secret"])
         return config if config.access_key == pending["new"] else None
 
+    @override
     async def delete_old_secret(self, config: C, pending: Mapping[str, Any]) -> None:
         """Delete the IAM access key that the ``pending`` rotation replaces, if it still exists, authenticating with
         ``config``.
@@ -113,6 +118,7 @@ class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
         if pending["old"] in await list_access_keys(api, pending["user"]):
             await delete_access_key(api, pending["user"], pending["old"])
 
+    @override
     async def delete_both_secrets(self, config: C, pending: Mapping[str, Any]) -> bool:
         api = self._create_client(config)
         try:

@@ -1,7 +1,5 @@
 """A client for Azure Resource Manager and Microsoft Graph (Entra ID)."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Mapping

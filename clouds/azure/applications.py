@@ -3,8 +3,6 @@
 See learn.microsoft.com/graph/api/resources/application.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from typing import Any

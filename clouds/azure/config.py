@@ -1,7 +1,5 @@
 """The Azure endpoints and credentials that the auth method and the secrets engine share."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import field, replace

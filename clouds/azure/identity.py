@@ -1,7 +1,5 @@
 """Obtains credentials for the workload identity or managed identity of this pod or machine."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path
@@ -25,7 +23,7 @@ def client_assertion() -> dict[str, str]:
     """
     try:
         token = Path(os.environ.get("AZURE_FEDERATED_TOKEN_FILE", "")).read_text()
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         raise InvalidRequest("AZURE_FEDERATED_TOKEN_FILE does not point to a file with the token of this pod") from None
     return {
         "client_assertion_type": "urn:ietf:params:oauth:client-assertion-type:jwt-bearer",

@@ -1,10 +1,8 @@
 """Rotates the configured application's ``client_secret``, on request (``rotate-root``) or on a schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any, override
 
 from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient
@@ -20,15 +18,13 @@ from .api import AzureClient
 from .applications import Applications, password_credentials, unique_name
 from .config import DEFAULT_SECRET_TTL_SECONDS, AzureAccess
 
-A = TypeVar("A", bound=AzureAccess)
-
 _AMBIGUOUS_SECRET_WARNING = (
     "The old secret stays valid, because the application has several secrets with the same prefix. "
     "Delete it manually in a few minutes, when the new one is in use."
 )
 
 
-class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
+class RotatedApplication[A: AzureAccess](EventuallyConsistent, RotatedSecret[A]):
     """Base class of secrets engines and auth methods that call Azure as an application with a rotatable secret."""
 
     secret = ("client_id", "client_secret")
@@ -38,6 +34,7 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         self._http = HttpClient()
         self._application_locks = NamedLocks()
 
+    @override
     async def cleanup(self) -> None:
         await self._http.close()
 
@@ -58,12 +55,15 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         warnings = await self.rotate_secret()
         return Response(warnings=warnings) if warnings else None
 
+    @override
     def rotation_addresses(self, config: A) -> tuple[str, ...]:
         return config.login_endpoint, config.graph_endpoint
 
+    @override
     async def prepare_rotation(self, config: A) -> object:
         return await _configured_application(Applications(self.create_azure_client(config)), config)
 
+    @override
     async def rotate_secret(self) -> list[str]:
         """Create a new client secret and store it as pending. Return a warning if the old one cannot be identified."""
         config = await self.system.transact(self.config_for_rotation)
@@ -94,6 +94,7 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         application = await _configured_application(applications, config)
         await applications.remove_secret_named(application["id"], intent.details["name"])
 
+    @override
     def with_new_secret(self, config: A, pending: Mapping[str, Any]) -> A | None:
         """Return the configuration with the new client secret of the ``pending`` rotation, or None if it has since
         been given another application or secret.
@@ -107,6 +108,7 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
             config, client_secret=pending["secret"], client_secret_key_id=key_id, client_secret_ends=expires_at
         )
 
+    @override
     async def delete_old_secret(self, config: A, pending: Mapping[str, Any]) -> None:
         """Remove the client secret that the ``pending`` rotation replaces from the application. Nothing is removed
         unless the rotation recorded exactly one old secret.
@@ -116,6 +118,7 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         if len(pending["old"]) == 1:
             await applications.remove_secret(application["id"], pending["old"][0])
 
+    @override
     async def delete_both_secrets(self, config: A, pending: Mapping[str, Any]) -> bool:
         if config.client_id != pending["client_id"]:
             return False

@@ -3,14 +3,12 @@
 It obtains access tokens with the configured service account key, or with the server's ambient credentials.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, override
 from urllib.parse import quote, urlencode
 
 from ...common.clock import Clock
@@ -207,10 +205,7 @@ def _request_options(*, fresh: bool, **retries: Any) -> dict[str, Any]:
     }
 
 
-G = TypeVar("G", bound=GoogleConfig)
-
-
-class GoogleMount(StoredConfig[G]):
+class GoogleMount[G: GoogleConfig](StoredConfig[G]):
     """Base class of mounts that call Google Cloud. ``explains`` is passed to ``json_api``."""
 
     explains: ClassVar[bool] = False
@@ -240,5 +235,6 @@ class GoogleMount(StoredConfig[G]):
         allowed = self.context.server_credentials
         return GoogleClient(config, self.clock, self._client, server_credentials=allowed, explains=self.explains)
 
+    @override
     async def cleanup(self) -> None:
         await self._client.close()

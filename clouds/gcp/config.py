@@ -1,11 +1,9 @@
 """The Google Cloud connection settings that the ``gcp`` auth method and secrets engine store in ``config``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Self, override
 
 import orjson
 
@@ -48,6 +46,7 @@ class GoogleConfig(AutomatedRotation):
         Field("Custom URLs of Google Cloud APIs, by service name, such as api, iam, crm or compute.", PAIRS),
     ] = field(default_factory=dict)
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid."""
         if self.credentials:  # A placeholder is saved, as in Vault, and fails when it is used.
@@ -64,6 +63,7 @@ class GoogleConfig(AutomatedRotation):
                 raise InvalidRequest("automatic rotation requires a service account key: set credentials first")
             parse_key(self.credentials)
 
+    @override
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         """Apply a request as ``Settings.changed`` does, but merge ``custom_endpoint`` instead of replacing it."""
         schedule = normalize_schedule_changes(
@@ -80,6 +80,7 @@ class GoogleConfig(AutomatedRotation):
         changed = old.credentials and not self.recipients <= old.recipients
         return changed_address_warnings(p, "custom_endpoint", "credentials") if changed else []
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, including the non-secret fields of the service account key."""
         data = AutomatedRotation.wire(self)

@@ -3,8 +3,6 @@
 ``account`` parameters are service account paths, as returned by ``api.account_path``.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any

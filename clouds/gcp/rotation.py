@@ -1,11 +1,9 @@
 """Rotates the service account key in ``credentials``, on request (``config/rotate-root``) or on a schedule."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, override
 
 from ...framework.clients.json_api import settle_if_rejected
 from ...framework.engine import Context
@@ -16,12 +14,12 @@ from ...framework.routes import update
 from ..eventual_consistency import EventuallyConsistent
 from ..lost_keys import UnstoredKeys
 from ..rotated_secret import RotatedSecret
-from .api import G, GoogleMount, account_path
+from .api import GoogleMount, account_path
 from .config import GoogleConfig, parse_key
 from .keys import create_key, delete_key, key_file, list_keys, list_keys_before_create
 
 
-class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
+class GoogleRotation[G: GoogleConfig](EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
     secret = ("credentials",)
 
     def __init__(self, context: Context) -> None:
@@ -38,14 +36,17 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         warning = "The old key is used until Google accepts the new one, usually for a minute."
         return Response({"private_key_id": await self.rotate_secret()}, warnings=[warning])
 
+    @override
     def rotation_addresses(self, config: G) -> tuple[str, ...]:
         return (config.url("iam"), parse_key(config.credentials)["token_uri"]) if config.credentials else ()
 
+    @override
     async def prepare_rotation(self, config: G) -> list[str]:
         """Return the IDs of the service account's keys."""
         account = _account_path_for_key(parse_key(config.credentials))
         return await list_keys_before_create(self.create_google_client(config), account)
 
+    @override
     async def rotate_secret(self) -> str:
         """Create a new service account key, store it as pending, and return its ID."""
         async with self._rotation_lock:
@@ -83,6 +84,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
             if lost_key := await self._unstored_keys.find(intent, email, keys, keys_to_keep):
                 await delete_key(google, account, lost_key)
 
+    @override
     def with_new_secret(self, config: G, pending: Mapping[str, Any]) -> G | None:
         """Return the configuration with the new service account key of the ``pending`` rotation, or None if it has
         since been given an unrelated key.
@@ -93,6 +95,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
             return replace(config, credentials=pending["credentials"])
         return config if current_id == pending["new"] else None
 
+    @override
     async def delete_old_secret(self, config: GoogleConfig, pending: Mapping[str, Any]) -> None:
         """Delete the service account key that the ``pending`` rotation replaces, if it still exists, authenticating
         with ``config``.
@@ -101,6 +104,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         if pending["old"] in await list_keys(google, account):
             await delete_key(google, account, pending["old"])
 
+    @override
     async def delete_both_secrets(self, config: G, pending: Mapping[str, Any]) -> bool:
         if config.wire().get("client_email") != pending["email"]:
             return False

@@ -4,6 +4,8 @@ A watcher (``sys/monitor``) can have a lower level than the server log. Python's
 that any handler needs, and each handler filters them.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import logging

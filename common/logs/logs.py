@@ -5,6 +5,8 @@ Any module can log with ``logging.getLogger("caveau.server.logs")``. Values are 
 in log lines are masked.
 """
 
+# mypy: disable-error-code="explicit-override"
+
 from __future__ import annotations
 
 import json

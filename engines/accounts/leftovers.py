@@ -3,10 +3,8 @@
 They are stored, because the lease is gone, so no later attempt would report them again after a restart.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import ClassVar
+from typing import ClassVar, override
 
 import orjson
 
@@ -29,6 +27,7 @@ class Leftovers(AccountEngine):
 
     leftover_problem_kind: ClassVar[str]
 
+    @override
     async def setup(self, storage: View) -> None:
         await super().setup(storage)
         for key in await list_recursive(storage, _FOLDER) if self.context.active else ():

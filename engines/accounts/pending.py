@@ -4,8 +4,6 @@ A new password is stored here before it is sent to the external system. If the s
 can find out after a restart which password is accepted, and use that one immediately.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Protocol

@@ -12,8 +12,6 @@ therefore contains a password that works. No rotation ends with a pending passwo
 that the current password policy forbids.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -22,7 +20,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from ...common.errors import CaveauError, Conflict, InvalidRequest, Unavailable
 from ...common.records import record_class
@@ -62,11 +60,13 @@ class AccountEngine(Engine):
         self.rotators: dict[str, PasswordRotator[Any]] = {}  # by kind
 
     @property
+    @override
     def system(self) -> System:
         """The mount's interface to the server, which provides transactions, intents and timers."""
         assert self.context.system is not None
         return self.context.system
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Run the scheduled rotation ``id`` (``KIND/NAME``), and schedule a retry if it fails."""
         kind, _, name = id.partition("/")

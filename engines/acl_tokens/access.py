@@ -1,14 +1,12 @@
 """Connection settings for a Consul or Nomad server: ``config/access``."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import field, replace
 from functools import partial
-from typing import Annotated, ClassVar, TypeVar, cast
+from typing import Annotated, ClassVar, cast, override
 from uuid import uuid4
 
 import orjson
@@ -50,6 +48,7 @@ class Access(Settings):
     def url(self) -> str:
         """The base URL of the server, with defaults applied."""
 
+    @override
     def check(self) -> None:
         check_url("address", self.url)
 
@@ -60,15 +59,12 @@ class Access(Settings):
         return ["client_cert and client_key have no effect without each other"]
 
 
-A = TypeVar("A", bound=Access)
-
-
 def build_base_url(address: str, scheme: str = "http") -> str:
     """Return the base URL for ``address``, adding ``scheme`` if the address has none."""
     return (address if "://" in address else f"{scheme}://{address}").rstrip("/")
 
 
-class AccessRoutes(StoredConfig[A]):
+class AccessRoutes[A: Access](StoredConfig[A]):
     """Base class of the routes that call Consul or Nomad. ``service`` is the name of the product."""
 
     service: ClassVar[str]
@@ -79,6 +75,7 @@ class AccessRoutes(StoredConfig[A]):
         self._client_lock = asyncio.Lock()
         self._rejected = set[str]()
 
+    @override
     async def cleanup(self) -> None:
         if self._cached_client is not None:
             await self._cached_client[1].close()

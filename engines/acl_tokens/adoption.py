@@ -1,7 +1,5 @@
 """Migrates the settings and roles of Vault's Consul and Nomad engines, without contacting Consul or Nomad."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import Any
 

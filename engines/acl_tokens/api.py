@@ -2,8 +2,6 @@
 developer.hashicorp.com/nomad/api-docs/acl).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import partial

@@ -1,10 +1,8 @@
 """The Consul secrets engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Self, override
 from uuid import uuid4
 
 from ...common.errors import InvalidRequest
@@ -27,6 +25,7 @@ class ConsulAccess(Access):
     scheme: Annotated[str, Field("http or https.", form_choices=("http", "https"))] = "http"
 
     @property
+    @override
     def url(self) -> str:
         return build_base_url(self.address or "127.0.0.1:8500", self.scheme or "http")
 
@@ -68,6 +67,7 @@ class Role(Settings):
         str, Field("Token type: client, or management for unrestricted access.", deprecated=True)
     ] = "client"  # fmt: skip
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the token type is unknown, ``policy`` is not base64, or client tokens would have no
         permissions.
@@ -90,6 +90,7 @@ class Role(Settings):
             return ["Consul 1.11 and later do not accept policy: create it in Consul, and name it in consul_policies"]
         return []
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, omitting most empty fields."""
         data = Settings.wire(self) | {"lease": self.ttl}
@@ -138,6 +139,7 @@ def _node_identity(text: str) -> dict[str, Any]:
 
 class RoleParams(RoleName, fields_of=Role):
     @classmethod
+    @override
     def load(cls, body: Mapping[str, Any], captures: Mapping[str, str]) -> tuple[Self, list[str]]:
         """Parse the parameters, using ``policies`` if ``consul_policies`` is empty.
 
@@ -177,6 +179,7 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
         warnings = role.warnings()
         return Response(warnings=warnings) if warnings else None
 
+    @override
     async def issue_token(self, req: Request, name: str, role: Role) -> Response:
         """Create a Consul ACL token for the role ``name``, and return it with a lease. A client role with an inline
         ``policy`` gets a legacy token. An intent is recorded first, so that the token is deleted if the request does
@@ -235,6 +238,7 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
             await report_if_elsewhere(self.system, req, lease, server.url, lambda: server.has_legacy_token(secret))
             await server.delete_legacy_token(secret)
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a token lease migrated from Vault to a lease kind (``token`` or ``legacy``) and its internal data.
         Returns None if there is no token to revoke.

@@ -1,10 +1,8 @@
 """The Nomad secrets engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
@@ -46,6 +44,7 @@ class NomadAccess(Access):
     ] = 0
 
     @property
+    @override
     def url(self) -> str:
         return build_base_url(self.address or "127.0.0.1:4646")
 
@@ -74,6 +73,7 @@ class Role(Settings):
     global_: Annotated[bool, Field("If true, tokens are valid in all regions.")] = False
     type: str = "client"
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest unless the role is for client tokens with policies, or for management tokens without
         any.
@@ -87,6 +87,7 @@ class Role(Settings):
                 "policies should be empty when using management tokens, which have unrestricted access"
             )
 
+    @override
     def wire(self) -> dict[str, Any]:
         return {"policies": self.policies, "global": self.global_, "type": self.type}
 
@@ -106,6 +107,7 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
     event_family = "nomad"
 
     @classmethod
+    @override
     def offers(cls, declaration: Declaration) -> bool:
         """Exclude the inherited ``roles/`` routes, because Nomad's roles are at ``role/``."""
         return not declaration.template.startswith("roles")
@@ -171,6 +173,7 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
         base_role = replace(old, type=p.type, policies=old.policies if p.type == "client" else ())
         self.store_role(req, p.name, base_role.changed(p))
 
+    @override
     async def issue_token(self, req: Request, name: str, role: Role) -> Response:
         """Create a Nomad ACL token for the role ``name``, and return it with a lease that has the TTLs from
         ``config/lease``. An intent is recorded first, so that the token is deleted if the request does not complete.
@@ -220,6 +223,7 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
         if accessor := (await server.accessors_by_name()).get(name):
             await server.delete_token(accessor)
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a token lease migrated from Vault to a lease kind and internal data with the token's accessor.
         Returns None if there is no token to revoke.

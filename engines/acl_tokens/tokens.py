@@ -1,22 +1,17 @@
 """The token and role routes that the Consul and Nomad engines share."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from secrets import randbelow
-from typing import Generic, TypeVar
 
 from ...common.errors import InvalidRequest
 from ...framework import Request, Response, read
 from ...framework.settings import Settings
 from ..failures import notify_on_failure
 from ..stored_roles import RoleName, RoleRoutes
-from .access import A, AccessRoutes
-
-R = TypeVar("R", bound=Settings)
+from .access import Access, AccessRoutes
 
 
-class TokenRoutes(AccessRoutes[A], RoleRoutes[R], Generic[A, R]):  # noqa: UP046 - A is shared with AccessRoutes
+class TokenRoutes[A: Access, R: Settings](AccessRoutes[A], RoleRoutes[R]):
     """Base class of the Consul and Nomad engines."""
 
     @read("creds/{name}", writes=True, external=True)

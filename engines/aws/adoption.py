@@ -1,7 +1,5 @@
 """Migrates the configuration, roles and access keys from Vault and OpenBao, without calling AWS."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -1,10 +1,8 @@
 """The AWS connection settings and the lease of IAM users: ``config/root`` and ``config/lease``."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.aws.config import AwsConfig, normalize_url
 from ...clouds.aws.rotation import AwsRoot
@@ -67,14 +65,17 @@ class RootConfig(AwsConfig):
         return self.region or next(filter(None, variables), PARTITIONS["aws"].home)
 
     @property
+    @override
     def partition(self) -> str:
         return partition_of(self.home_region)
 
+    @override
     def endpoints(self) -> Sequence[tuple[str, str]]:
         """Return the setting name and URL of each custom endpoint, including the STS fallback endpoints."""
         fallback = [("sts_fallback_endpoints", endpoint) for endpoint in self.sts_fallback_endpoints]
         return [*AwsConfig.endpoints(self), *fallback]
 
+    @override
     def sts_endpoints(self, partition_name: str) -> list[tuple[str, str]]:
         """Return the STS endpoints to try, in order, each with its region."""
         region = self.sts_region or self.home_region
@@ -84,6 +85,7 @@ class RootConfig(AwsConfig):
             *zip(map(normalize_url, self.sts_fallback_endpoints), self.sts_fallback_regions, strict=True),
         ]
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the connection settings are invalid, the STS fallback endpoints and regions differ in
         number, or the username template cannot be rendered.
@@ -94,6 +96,7 @@ class RootConfig(AwsConfig):
         for kind in ("IAM", "STS"):
             generate_username(self.username_template, kind, "token", "role", 0.0)
 
+    @override
     def warnings(self) -> list[str]:
         return AwsConfig.warnings(self) + [_NO_FEDERATION_WARNING] * bool(self.identity_token_audience)
 

@@ -1,7 +1,5 @@
 """Dynamic AWS credentials: ``creds`` and ``sts``."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Annotated

@@ -1,10 +1,8 @@
 """Roles, which define the credentials that may be requested: ``roles``."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -80,6 +78,7 @@ class Role(Settings):
             return cls((USER,), policy_arns=(text,), legacy=True)
         raise InvalidRequest(f"unable to parse supplied data: {text[:256]!r} is not the ARN of a role or policy")
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the credential type is missing, a setting does not apply to it, or the STS TTLs, user
         path or permissions boundary are invalid.
@@ -109,6 +108,7 @@ class Role(Settings):
             warnings.append("mfa_serial_number has no effect: it applies only to session_token.")
         return warnings
 
+    @override
     def wire(self) -> dict[str, Any]:
         return {"credential_type": ",".join(self.credential_types), **Settings.wire(self)}
 

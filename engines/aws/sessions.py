@@ -1,7 +1,5 @@
 """Temporary STS credentials. They expire automatically and cannot be revoked earlier."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 from urllib.parse import unquote

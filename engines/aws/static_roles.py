@@ -1,10 +1,8 @@
 """Static roles, which rotate the access keys of existing IAM users: ``static-roles`` and ``static-creds``."""
 
-from __future__ import annotations
-
 from dataclasses import field, replace
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.aws.access_keys import create_intended_key, delete_access_key, list_access_keys
 from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
@@ -61,6 +59,7 @@ class StaticRole(Schedule):
             return None
         return AssumedRole(self.assume_role_arn, self.external_id, self.assume_role_session_name)
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the username or rotation schedule is missing or invalid, or the settings for assuming
         a role are inconsistent.
@@ -183,6 +182,7 @@ class StaticRoleRoutes(ConfigRoutes):
         role = existing(await self.static_role(req.storage, p.name))
         return {"access_key": role.access_key, "secret_key": role.secret_key, "expiration": rfc3339(role.due)}
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Handle the timer ``id``: rotate a static role's access key if it is due, and schedule a retry on failure.
         Other timers go to the base class.

@@ -1,7 +1,5 @@
 """Creates and removes IAM users."""
 
-from __future__ import annotations
-
 from ...clouds.aws.access_keys import create_access_key, delete_access_key, list_access_keys
 from ...clouds.aws.api import NO_SUCH_ENTITY, AwsApi, AwsError, Element
 from ...clouds.aws.signature import Credentials

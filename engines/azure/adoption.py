@@ -1,7 +1,5 @@
 """Migrates the configuration, roles and leases from Vault, without calling Azure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

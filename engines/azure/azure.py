@@ -1,7 +1,5 @@
 """Combines the routes of the other modules into the Azure engine."""
 
-from __future__ import annotations
-
 from .static_credentials import StaticCredentialRoutes
 
 

@@ -1,8 +1,6 @@
 """The Azure connection settings: ``config``."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.azure.api import AzureClient
 from ...clouds.azure.config import AzureAccess
@@ -36,6 +34,7 @@ class Config(AzureAccess):
         ),
     ] = True
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the connection settings are invalid, or both ``client_secret`` and
         ``identity_token_audience`` are set.
@@ -53,6 +52,7 @@ class Config(AzureAccess):
             warnings.append(f"{error}. Until it is set, this engine cannot be used.")
         return warnings
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, with the client secret's expiration date if it is known."""
         data = AzureAccess.wire(self)

@@ -1,7 +1,5 @@
 """Creates service principals with the permissions of a role, and deletes them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -4,11 +4,9 @@ A client gets its own service principal, or a new secret for the role's applicat
 the lease's maximum TTL, even if this server is no longer running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.azure.applications import Secret, unique_name
 from ...common.errors import InvalidRequest
@@ -99,6 +97,7 @@ class CredentialRoutes(AzureRoles):
         else:
             await applications.remove_secret_named(record["application"], record["name"])
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a lease migrated from Vault to a lease kind and its internal data, or return None if there is nothing
         to revoke.

@@ -4,8 +4,6 @@ Users can give names, which are resolved to IDs
 (learn.microsoft.com/azure/role-based-access-control/role-definitions-list).
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any

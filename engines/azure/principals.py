@@ -3,8 +3,6 @@
 Azure is eventually consistent, so requests that refer to a new object are retried until it has propagated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Collection, Coroutine, Mapping, Sequence

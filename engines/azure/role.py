@@ -1,10 +1,8 @@
 """The stored form of a role, which defines a service principal's permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -54,6 +52,7 @@ class Role(Settings):
     client_id: str = ""
     persistent: Mapping[str, Any] = field(default_factory=dict)
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the TTLs or tags are invalid, options conflict with ``application_object_id``, or the
         role has no Azure roles, groups or existing application.
@@ -96,6 +95,7 @@ class Role(Settings):
     def groups(self) -> frozenset[str]:
         return frozenset(group["object_id"] for group in self.azure_groups)
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, including the object ID of its persistent application if it has one."""
         data = Settings.wire(self)

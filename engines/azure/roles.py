@@ -3,8 +3,6 @@
 With ``persist_app``, a role owns one service principal for as long as it exists, and clients get secrets for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Annotated, Any

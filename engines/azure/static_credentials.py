@@ -1,7 +1,5 @@
 """The secrets of static roles, and tokens for them: ``static-creds`` and ``rotate-role``."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Annotated, Any
 

@@ -1,10 +1,8 @@
 """The stored form of a static role: an existing application whose secret is rotated on request or on a schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -54,6 +52,7 @@ class StaticRole(Settings):
     retired: tuple[StaticSecret, ...] = field(default=(), repr=False)
     due: float = 0.0
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if ``application_object_id`` is missing, the rotation period is under an hour, or the
         grace period is too long for seamless rotation.
@@ -117,5 +116,6 @@ class StaticRole(Settings):
         times = (self.secrets[-1]["starts"], *(secret["ends"] for secret in self.secrets[:-1]))
         return float(min(time for time in times if time > now))
 
+    @override
     def wire(self) -> dict[str, Any]:
         return {**Settings.wire(self), "rotation_period": self.period, "ttl": self.period}

@@ -4,10 +4,8 @@ With ``seamless_rotation``, the next secret is created long before it becomes va
 Azure. When the current one expires, it is removed and another one is created.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.azure.applications import password_credentials, unique_name
 from ...common.clock import parse_rfc3339
@@ -212,6 +210,7 @@ class StaticRoleRoutes(CredentialRoutes):
         await self.system.transact(keep, settles=settles)
         return role
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Handle the timer ``id``: if a static role is due, create its next secret and remove retired ones, and
         schedule a retry on failure. Other timers go to the base class.

@@ -1,7 +1,5 @@
 """Adapts a database user to the ``Account`` protocol, so that its password or key can be rotated."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ...common.records import record_class

@@ -4,8 +4,6 @@ The old server does not store when the next rotations are due, so that is comput
 log (``wal/``) holds the passwords of interrupted rotations, which a database may already have.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Mapping
 from dataclasses import replace

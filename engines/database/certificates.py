@@ -1,7 +1,5 @@
 """Client certificates for database users. ``credential_types`` imports this module lazily."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -3,13 +3,11 @@
 ``details`` are the settings of the plugin, which the API calls ``connection_details``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import unquote
 
 from ...common.errors import InvalidRequest
@@ -58,9 +56,11 @@ class Connection(AutomatedRotation):
     is_external: bool = later_field(False, ignorable=True)
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Connection:
         return from_stored(cls, loads(raw))
 
+    @override
     def dump(self) -> bytes:
         return to_stored(self)
 
@@ -107,6 +107,7 @@ class Connection(AutomatedRotation):
         names = ("rotation_period", "rotation_schedule", "rotation_window", "disable_automated_rotation")
         return {name: getattr(self, name) for name in names}
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the connection as API response data, with secrets redacted."""
         return {

@@ -1,13 +1,11 @@
 """Routes for database connections (``config/NAME``, ``reset`` and ``reload``), and the cache of open plugins."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import CaveauError, InvalidRequest, NotFound
 from ...framework import Context, Field, NoParams, Params, Request, Response, delete, list_, read, update  # fmt: skip
@@ -64,6 +62,7 @@ class ConnectionRoutes(LeftoverRoutes):
         self._shutting_down = asyncio.Event()
         self.root = RootPasswordRotator(self)
 
+    @override
     async def cleanup(self) -> None:
         """Close all cached plugin instances and wait for them to finish, ignoring errors."""
         self._shutting_down.set()
@@ -430,26 +429,33 @@ class RootPasswordRotator(PasswordRotator[Connection]):
     kind = "root"
     engine: ConnectionRoutes
 
+    @override
     async def load_record(self, view: ReadView, name: str) -> Connection | None:
         """Return the stored database connection ``name``, or None if it does not exist."""
         raw = await view.get(f"config/{name}")
         return None if raw is None else Connection.load(raw)
 
+    @override
     def put_record(self, view: View, name: str, record: Connection) -> None:
         view.put(f"config/{name}", record.dump())
 
+    @override
     def get_password(self, record: Connection) -> str:
         return str(record.details.get("password") or "")
 
+    @override
     def with_password(self, record: Connection, password: str, now: float) -> Connection:
         return replace(record.with_password(password), due=record.due_after(now))
 
+    @override
     def account_identity(self, record: Connection) -> Mapping[str, str]:
         return {"username": str(record.details.get("username") or "")}
 
+    @override
     def rotation_event(self, name: str, record: Connection) -> RotationEvent:
         return root_rotation_event(name)
 
+    @override
     async def check_rotatable(self, name: str, record: Connection) -> None:
         """Raise CaveauError if the connection has no root user to rotate, or the database connection cannot be
         verified.
@@ -458,22 +464,27 @@ class RootPasswordRotator(PasswordRotator[Connection]):
         _ = record.root_user  # Raises if there is no root user to rotate.
         await server.verify()
 
+    @override
     async def get_account(self, name: str, record: Connection) -> DatabaseAccount:
         """Connect to the database, and return the connection's root user as an account whose password can be set."""
         _, server = await self.engine.connect_locked(name)
         return DatabaseAccount(server, record.root_user, record.root_rotation_statements)
 
+    @override
     async def generate_password(self, name: str, record: Connection) -> str:
         return await self.engine.generate_secret("password", {}, record)
 
+    @override
     async def password_policy(self, record: Connection) -> str:
         return record.password_policy
 
     @contextlib.contextmanager
+    @override
     def rotation_guard(self, name: str) -> Iterator[None]:
         with self.engine.evict_on_failure(name):
             yield
 
+    @override
     def on_rotated(self, name: str, account: Account, record: Connection) -> None:
         """Update the cached connection settings after a root password rotation, so that the open plugin instance
         remains in use.

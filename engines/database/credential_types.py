@@ -1,7 +1,5 @@
 """The credential types of database users: passwords, RSA keys and client certificates."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Dynamic database credentials: the ``creds`` route, and the renewal and revocation of its leases."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -1,9 +1,7 @@
 """Combines the routes of the other modules into the database engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from .credentials import CredentialRoutes
 from .root_users import RootUserRoutes
@@ -16,6 +14,7 @@ class Database(CredentialRoutes, StaticRoleRoutes, RootUserRoutes):
     A dynamically created user is dropped when its lease expires or is revoked.
     """
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert the lease of a database user migrated from Vault to a lease kind and the internal data needed to drop
         the user. Returns None for other secret types.

@@ -1,7 +1,5 @@
 """``leftovers``: dismisses the problem about what revocations and rotations have left in a database."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ...framework import Field, Params, Request, delete

@@ -1,11 +1,9 @@
 """Dynamic roles, which define the users that may be created: ``roles``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest
 from ...common.formats.globs import matches
@@ -67,6 +65,7 @@ class Role(Settings):
         bool, Field("Close a user's open database sessions when its lease expires. A revocation always closes them.")
     ] = later_field(False, ignorable=True)  # A release that rejected the role could not revoke its users at all.
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, with the secrets in ``credential_config`` redacted."""
         data = Settings.wire(self)

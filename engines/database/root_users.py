@@ -1,7 +1,5 @@
 """Root credential rotation for connections: the ``rotate-root`` route and its recovery."""
 
-from __future__ import annotations
-
 from ...framework import Intent, Request, recover, update
 from ..failures import notify_on_failure
 from .connection_routes import ConnectionName, ConnectionRoutes, root_rotation_event

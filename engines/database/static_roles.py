@@ -1,10 +1,8 @@
 """Static roles, which rotate the passwords of existing users: ``static-roles``, ``static-creds``, ``rotate-role``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.clock import rfc3339
 from ...common.errors import CaveauError, InvalidRequest, NotFound, existing
@@ -63,6 +61,7 @@ class StaticRole(AutomatedRotation):
     ] = field(default="", repr=False)
     rotated: float = 0.0
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the connection name, username or rotation schedule is missing or invalid, or the
         credential type is ``client_certificate``.
@@ -79,6 +78,7 @@ class StaticRole(AutomatedRotation):
         if not (self.rotation_period or self.rotation_schedule):
             raise InvalidRequest("rotation_period is required to create static accounts")
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role's settings and last rotation time as API response data, without its password."""
         return {
@@ -103,27 +103,35 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
     kind = "static"
     engine: StaticRoleRoutes
 
+    @override
     async def load_record(self, view: ReadView, name: str) -> StaticRole | None:
         return await self.engine.static_role(view, name)
 
+    @override
     def put_record(self, view: View, name: str, record: StaticRole) -> None:
         view.put(f"static-role/{name}", to_stored(record))
 
+    @override
     def get_password(self, record: StaticRole) -> str:
         return record.password
 
+    @override
     def with_password(self, record: StaticRole, password: str, now: float) -> StaticRole:
         return replace(record, password=password, rotated=now, due=record.due_after(now))
 
+    @override
     def is_new(self, record: StaticRole) -> bool:
         return not record.rotated
 
+    @override
     async def is_configured(self, view: ReadView, record: StaticRole) -> bool:
         return await view.get(f"config/{record.db_name}") is not None
 
+    @override
     async def check_rotatable(self, name: str, record: StaticRole) -> None:
         await self.engine.connect_for_role(name, record)
 
+    @override
     async def get_account(self, name: str, record: StaticRole) -> DatabaseAccount:
         """Connect to the role's database, and return its user as an account whose credential can be set."""
         _, server = await self.engine.connect(record.db_name, (record.username, record.password))
@@ -131,10 +139,12 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
             server, record.username, record.rotation_statements, record.credential_type, record.password
         )
 
+    @override
     async def is_reset_by_root(self, record: StaticRole) -> bool:
         connection = await self.engine.system.transact(lambda view: self.engine.load_connection(view, record.db_name))
         return not connection.self_managed
 
+    @override
     async def generate_password(self, name: str, record: StaticRole) -> str:
         """Generate the role's next password or RSA private key according to its credential settings, without applying
         it.
@@ -142,12 +152,14 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
         connection, _ = await self.engine.connect(record.db_name, (record.username, record.password))
         return await self.engine.generate_secret(record.credential_type, record.credential_config, connection)
 
+    @override
     async def password_policy(self, record: StaticRole) -> str:
         if record.credential_type != "password":
             return ""
         connection = await self.engine.system.transact(lambda view: self.engine.load_connection(view, record.db_name))
         return connection.password_policy_for(record.credential_config)
 
+    @override
     def rotation_event(self, name: str, record: StaticRole) -> RotationEvent:
         """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["database/static-creds-create", *(["database/rotate"] if record.rotated else [])]

@@ -1,7 +1,5 @@
 """The settings and stored form that rolesets and static accounts share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Migrates the configuration, rolesets and accounts from Vault, without calling Google Cloud."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Any

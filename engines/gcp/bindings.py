@@ -5,8 +5,6 @@ resource "//cloudresourcemanager.googleapis.com/projects/shop" {
 }
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from base64 import b64encode

@@ -1,9 +1,7 @@
 """The Google Cloud connection settings and the TTLs of keys: ``config``."""
 
-from __future__ import annotations
-
 import re
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.gcp.config import GoogleConfig
 from ...clouds.gcp.rotation import GoogleRotation
@@ -49,6 +47,7 @@ class Config(GoogleConfig):
         int, Field("Accepted and ignored. Workload identity federation is not supported.", SECONDS)
     ] = 0
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the connection settings are invalid, or ``username_template`` does not produce a
         valid service account ID.

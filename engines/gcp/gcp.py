@@ -1,9 +1,7 @@
 """Combines the routes of the other modules into the ``gcp`` engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from .impersonated_accounts import ImpersonatedAccountRoutes
 from .rolesets import RolesetRoutes
@@ -14,6 +12,7 @@ from .static_accounts import StaticAccountRoutes
 class Gcp(RolesetRoutes, StaticAccountRoutes, SecretRoutes, ImpersonatedAccountRoutes):
     """Generate access tokens and keys for Google Cloud service accounts."""
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert the lease of a service account key migrated from Vault to a lease kind and its internal data. Returns
         None for access tokens, which need no lease.

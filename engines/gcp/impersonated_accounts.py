@@ -1,8 +1,6 @@
 """Existing service accounts for which the server requests access tokens, without keys: ``impersonated-account``."""
 
-from __future__ import annotations
-
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.gcp.api import account_path
 from ...common.clock import parse_rfc3339
@@ -31,6 +29,7 @@ class ImpersonatedAccount(Settings):
     ttl: Annotated[int, Field("TTL of access tokens. 0 uses the TTL in config, up to one hour.", SECONDS)] = 0
     project: str = ""
 
+    @override
     def check(self) -> None:
         if not self.token_scopes:
             raise InvalidRequest("non-empty token_scopes must be provided for generating secrets")

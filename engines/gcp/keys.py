@@ -1,7 +1,5 @@
 """Service account keys. An intent is recorded before each key is created, so that none is ever orphaned."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Mapping
 from typing import Any

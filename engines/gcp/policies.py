@@ -4,8 +4,6 @@ A policy is read, modified and written back with its etag, and this is retried a
 (cloud.google.com/iam/docs/allow-policies#etag). Other members' bindings and conditional bindings are left unchanged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping
 from typing import Any, Final

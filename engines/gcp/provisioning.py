@@ -3,12 +3,10 @@
 An intent is recorded before anything is created in Google Cloud. ``settle`` later compares it with what is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from ...clouds.gcp.api import GoogleClient, account_path
 from ...clouds.gcp.config import parse_key
@@ -71,6 +69,7 @@ class Provisioning(KeyRoutes):
 
         await self.system.transact(change)
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Delete the old keys of the account with the storage key ``id``. Other IDs are passed to the base class."""
         account = await self.current_account(id) if id.startswith(("roleset/", "static-account/")) else None

@@ -5,8 +5,6 @@ type implies the service (``projects/shop/topics/orders``). Access tokens are se
 name contains.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Rolesets, each with a service account of its own: ``roleset``."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from dataclasses import replace

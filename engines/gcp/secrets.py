@@ -1,7 +1,5 @@
 """Issues access tokens (``token``) and service account keys (``key``)."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 

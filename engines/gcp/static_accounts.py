@@ -1,7 +1,5 @@
 """Existing service accounts, whose keys and roles are managed here: ``static-account``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any

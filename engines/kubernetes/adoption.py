@@ -1,7 +1,5 @@
 """Migrates the configuration, roles and leases from Vault and OpenBao, without calling Kubernetes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any

@@ -1,11 +1,9 @@
 """The connection to the API server: ``config`` and ``check``."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import field, replace
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...clouds.server_credentials import check_recipients
 from ...common.errors import InvalidRequest, NotSet
@@ -47,6 +45,7 @@ class Config(Cluster):
         ),
     ] = field(default="", repr=False)
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the address is not a valid URL."""
         if self.kubernetes_host:
@@ -103,11 +102,13 @@ class ConfigRoutes(ReadableConfig[Config]):
         self._server: tuple[Config, ApiServer] | None = None
 
     @property
+    @override
     def system(self) -> System:
         """The mount's interface to the server, which provides transactions, intents and timers."""
         assert self.context.system is not None
         return self.context.system
 
+    @override
     async def cleanup(self) -> None:
         if self._server is not None:
             await self._server[1].close()

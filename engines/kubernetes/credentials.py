@@ -1,7 +1,5 @@
 """Tokens of service accounts: ``creds``."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from functools import partial
 from typing import Annotated, Any

@@ -1,9 +1,7 @@
 """Combines the routes of the other modules into the kubernetes engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from .credentials import CredentialRoutes
 
@@ -14,6 +12,7 @@ class Kubernetes(CredentialRoutes):
     Generated objects are deleted when their lease expires or is revoked.
     """
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a token lease migrated from Vault to a lease kind and the paths of the Kubernetes objects to delete
         on revocation. Returns None for other secret types.

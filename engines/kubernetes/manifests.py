@@ -1,7 +1,5 @@
 """Builds the manifests that are sent to the API server, each with the path of its collection."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parses and checks the RBAC rules in a role's ``generated_role_rules``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 

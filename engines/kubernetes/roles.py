@@ -1,11 +1,9 @@
 """Roles, which define the tokens that may be created: ``roles``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Self, override
 
 from ...common.durations import format_duration
 from ...common.errors import InvalidRequest, existing
@@ -77,6 +75,7 @@ class Role(Settings):
     ] = None
     metadata: Annotated[dict[str, str] | None, Field("Notes about the role.", PAIRS)] = None
 
+    @override
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         """Return a copy of the role with the parameters of a write request applied, and with its namespaces, audiences
         and role types normalized. Raises InvalidRequest if the result is invalid.
@@ -93,6 +92,7 @@ class Role(Settings):
         role.check()
         return role
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is wrong. YAML and the template are checked elsewhere."""
         if not (self.allowed_kubernetes_namespaces or self.allowed_kubernetes_namespace_selector):
@@ -119,6 +119,7 @@ class Role(Settings):
         """The kind of role that the generated bindings refer to."""
         return self.kubernetes_role_ref_type or self.kubernetes_role_type
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, omitting ``kubernetes_role_ref_type`` and ``metadata`` if they are not
         set.

@@ -1,7 +1,5 @@
 """The key-value secrets engine, version 1 (``v1.py``) and version 2 (the other modules, combined in ``v2.py``)."""
 
-from __future__ import annotations
-
 from ...common.errors import InvalidRequest
 from ...framework.engine import Context, Engine
 from .v1 import KvV1

@@ -5,8 +5,6 @@ protocol buffers: the mount's ``config``, one entry per secret in ``metadata/`` 
 ``versions/``, keyed by a hash of the secret's path and the version number.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 

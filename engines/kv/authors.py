@@ -1,7 +1,5 @@
 """Attribution: which client created, deleted or last updated the versions of a secret."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from sys import intern
 

@@ -1,7 +1,5 @@
 """``config``: settings of the mount, which apply to all of its secrets."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``data/`` and ``subkeys/``: reading, writing, patching and deleting the data of secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from sys import intern
 from typing import Annotated, Any

@@ -6,11 +6,9 @@ These routes expose secrets whose access is controlled by policies on ``data/`` 
 caller through subrequests to those paths.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
+from typing import Any, override
 
 from ...common.clock import rfc3339
 from ...common.errors import Conflict, InvalidRequest, NotFound, PermissionDenied, existing
@@ -119,6 +117,7 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
                 return batcher.take(), numbers[count:]
         return batcher.take(), []
 
+    @override
     async def has_restorable(self, storage: ReadView, path: str) -> bool:
         key = LATEST_PREFIX + path
         return bool(await storage.list(key, limit=1) if key.endswith("/") else await storage.get(key))
@@ -248,6 +247,7 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
             return None
         return Response(warnings=[f"What was deleted at {p.path} before you were granted access has not been purged."])
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Purge the deleted secret of the scheduled task ``id`` if its retention period has expired."""
         path, position = recycle_bin.parse_task_id(id)

@@ -1,7 +1,5 @@
 """Decides which deleted secrets a caller may use. A grant does not cover what was deleted before it existed."""
 
-from __future__ import annotations
-
 from math import inf
 
 from ...common.errors import PermissionDenied

@@ -1,6 +1,6 @@
 """Moves the deleted secrets of a folder that is renamed; see ``KvBackend.movable_deleted``."""
 
-from __future__ import annotations
+from typing import override
 
 from ...common.errors import DamagedEntry
 from ...framework.messages import Caller
@@ -14,6 +14,7 @@ _MAX_MOVED_PATHS, _MAX_MOVED_BYTES = 10_000, 16 << 20  # They are rewritten in t
 
 
 class DeletedMoves(SecretStore):
+    @override
     async def movable_deleted(
         self, storage: ReadView, source: str, target: str, caller: Caller
     ) -> tuple[dict[str, list[float]], int]:
@@ -32,6 +33,7 @@ class DeletedMoves(SecretStore):
                 total_bytes += size
         return movable, staying
 
+    @override
     async def move_deleted(self, storage: View, old: str, new: str, caller: Caller) -> None:
         # These subrequests put both names into the audit log.
         await caller.send("delete", LATEST_PREFIX + old, handler=noop_handler)

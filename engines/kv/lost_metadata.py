@@ -1,6 +1,6 @@
 """Rebuilds the damaged metadata of a secret, in a write or a repair. See ``secrets.py`` for the keys."""
 
-from __future__ import annotations
+from typing import override
 
 from ...common.clock import rfc3339
 from ...framework.repair import RepairRules
@@ -10,6 +10,7 @@ from .records import Config, Secret, make_version
 
 
 class SecretRepairRules(RepairRules):
+    @override
     async def reconcile(self, storage: ReadView, key: str, older: bytes | None, now: float) -> bytes | None:
         """Rebuild metadata that lacks a stored version, which a write would overwrite and a deletion would miss."""
         if not key.startswith("metadata/"):

@@ -1,10 +1,8 @@
 """``metadata/`` and ``detailed-metadata/``: the settings and version metadata of secrets, and folder listings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -113,6 +111,7 @@ class MetadataRoutes(DeletedRoutes):
         keys = await self._scan(req, p)
         return {"key_info": await self._key_info(req, p, keys), "keys": keys} if keys else {}
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Run the scheduled task ``id``: publish an expiry reminder, or purge a deleted secret."""
         if not id.startswith(reminders.TASK_PREFIX):

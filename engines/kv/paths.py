@@ -1,7 +1,5 @@
 """Helpers to validate the paths of secrets and to list folders recursively."""
 
-from __future__ import annotations
-
 import sys
 from collections import defaultdict
 from itertools import batched, chain

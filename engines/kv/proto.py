@@ -1,7 +1,5 @@
 """The Protocol Buffers messages in which Vault and OpenBao store a KV version 2 mount."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ...framework.formats.protobuf import Message, Timestamp, field

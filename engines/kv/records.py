@@ -3,11 +3,9 @@
 Times are RFC 3339 text, and durations are seconds. Never modify a record: decoded ones are shared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import field
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, NamedTuple, override
 
 import orjson
 
@@ -55,6 +53,7 @@ class Config(Settings):
     max_versions: Annotated[int, Field("How many versions of a secret to keep; 0 keeps 10.", _UINT32)] = 0
     metadata_cas_required: Annotated[bool, Field("If true, writes of metadata require metadata_cas.")] = False
 
+    @override
     def wire(self) -> dict[str, Any]:
         return Settings.wire(self) | {"delete_version_after": format_duration(self.delete_version_after)}
 

@@ -11,8 +11,6 @@ A *series* keeps its oldest deleted secret, which a runaway job must not push ou
 not purge the current series of a path begins the next, so that their deletions never displace what they cannot see.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The ID of a scheduled reminder includes the expiry date that it is for. If that 
 reminder is due, the reminder is ignored.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from ...common.clock import rfc3339

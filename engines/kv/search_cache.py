@@ -5,8 +5,6 @@ slow. Each entry is tied to a state of the stored secret, which every search com
 any node changes a secret. The cache is discarded with the engine when the server is sealed.
 """
 
-from __future__ import annotations
-
 import re
 from math import inf
 

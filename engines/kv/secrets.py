@@ -16,11 +16,9 @@ transaction of that request. So a path is either under ``v1/`` or under ``metada
 An upgrade is therefore instant for a mount of any size, and adds no overhead if there is nothing under ``v1/``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import inf
-from typing import Annotated
+from typing import Annotated, override
 
 from ...common.clock import parse_rfc3339, rfc3339
 from ...common.errors import DamagedEntry
@@ -82,6 +80,7 @@ class SecretStore(KvBackend):
         self._search_cache = SearchTextCache()
         self._upgrade_time = ""  # the time in ``upgraded``, if there may be version 1 secrets
 
+    @override
     async def setup(self, storage: View) -> None:
         """Detect remaining version 1 secrets, and load or record the time of the upgrade if there are any."""
         if not await storage.list(v1.PREFIX, limit=1):
@@ -140,11 +139,13 @@ class SecretStore(KvBackend):
         """Return the storage prefixes of a folder. Reading them in this order misses no secret that is upgraded."""
         return [v1.PREFIX + prefix, metadata_key(prefix)] if self._upgrade_time else [metadata_key(prefix)]
 
+    @override
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """Return the names of the secrets and subfolders in the folder ``prefix``, in byte order."""
         listings = [await storage.list(key, after, limit) for key in self.folder_keys(prefix)]
         return merge_listings(listings)[: limit or None]
 
+    @override
     async def has_secret(self, storage: ReadView, name: str) -> bool:
         return await self.load_secret(storage, name) is not None
 
@@ -189,17 +190,21 @@ class SecretStore(KvBackend):
 
     # The KvBackend interface
 
+    @override
     def data_path(self, name: str) -> str:
         return f"data/{name}"
 
+    @override
     def metadata_path(self, name: str) -> str:
         return f"metadata/{name}"
 
+    @override
     async def get_custom_metadata(self, storage: ReadView, name: str) -> Mapping[str, str]:
         """Return the custom metadata of a secret, for searching."""
         raw = await get_intact(storage, metadata_key(name))
         return {} if raw is None else decode_custom_metadata(raw)  # a version 1 secret has none
 
+    @override
     async def version_times(self, storage: ReadView, name: str) -> Mapping[int, str]:
         secret = await self.load_secret(storage, name) or Secret()
         latest = secret.get_version(secret.current_version)
@@ -207,6 +212,7 @@ class SecretStore(KvBackend):
             return {}
         return {int(number): unpack_version(version)[0] for number, version in secret.versions.items()}
 
+    @override
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in the latest version of a secret, using the cache."""
         storage = IntactView(storage)

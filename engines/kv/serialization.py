@@ -1,7 +1,5 @@
 """Serializes the data of secrets to JSON for storage."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ...framework.formats import jsonpieces

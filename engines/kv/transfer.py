@@ -4,10 +4,8 @@ Every version is read and written through a subrequest with the caller's token, 
 anything that they could not through the regular API.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, override
 
 from orjson import Fragment
 
@@ -33,6 +31,7 @@ class SecretExists(InvalidRequest):
 class SecretTransfer(SecretStore):
     """Implements the export and import of secrets for moves and copies in KV version 2."""
 
+    @override
     async def export_secret(self, storage: ReadView, name: str, caller: Caller) -> ExportedSecret:
         """Export a secret with its history, leaving out the versions and settings that the caller may not read."""
         metadata_path = self.metadata_path(name)
@@ -91,6 +90,7 @@ class SecretTransfer(SecretStore):
         await caller.send("read", path, read_params, handle_read)
         return text
 
+    @override
     async def import_secret(self, name: str, kept: ExportedSecret, caller: Caller) -> tuple[str, ...]:
         """Import an exported secret as ``name``, and return descriptions of the parts that the caller may not write.
 
@@ -127,6 +127,7 @@ class SecretTransfer(SecretStore):
             await caller.send("update", self.data_path(name), data, check_absent if remaining else store, large=large)
         return tuple(omitted)
 
+    @override
     async def delete_moved_secret(self, name: str, caller: Caller) -> None:
         """Delete the source of a move with its history, without retaining a copy for restoring."""
 

@@ -6,11 +6,9 @@ the data as JSON text, which is copied into responses.
 ``upgraded`` holds the time when the mount was upgraded to version 2. From then on, this engine rejects writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -58,6 +56,7 @@ class KvV1(KvBackend):
         super().__init__(context)
         self._search_cache = SearchTextCache()
 
+    @override
     async def hand_over(self, storage: View, options: Mapping[str, str]) -> None:
         """Record the upgrade time if the mount's new ``options`` select version 2, which blocks further writes here."""
         if options.get("version") == "2":
@@ -121,18 +120,22 @@ class KvV1(KvBackend):
 
     # The KvBackend interface
 
+    @override
     def data_path(self, name: str) -> str:
         return name
 
     metadata_path = data_path
 
+    @override
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         return await storage.list(PREFIX + prefix, after, limit)
 
+    @override
     async def has_secret(self, storage: ReadView, name: str) -> bool:
         # A write replaces the whole secret, so it does not need the old value to be intact.
         return paths.is_secret(name) and await is_stored(storage, PREFIX + name)
 
+    @override
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in a secret, using the cache."""
         entry = await get_intact(storage, PREFIX + name)
@@ -141,6 +144,7 @@ class KvV1(KvBackend):
         cached = self._search_cache.get(name, entry, 0)
         return await self._search_cache.add(name, entry, entry_data(entry)) if cached is None else cached
 
+    @override
     async def export_secret(self, storage: ReadView, name: str, caller: Caller) -> ExportedSecret:
         """Export a secret as a history with a single version, after authorizing the caller to read it."""
         await caller.send("read", name)
@@ -150,6 +154,7 @@ class KvV1(KvBackend):
         secret = Secret(created_time=time, updated_time=time, current_version=1, oldest_version=1, versions={"1": time})
         return ExportedSecret(SecretWithHistory(secret, {"1": entry_data(entry)}), len(entry))
 
+    @override
     async def import_secret(self, name: str, kept: ExportedSecret, caller: Caller) -> tuple[str, ...]:
         """Import an exported secret as ``name``, and return descriptions of the parts that were left out.
 
@@ -172,6 +177,7 @@ class KvV1(KvBackend):
         await caller.send("update", name, loads(text), store)
         return ("its custom metadata",) if history.secret.custom_metadata else ()
 
+    @override
     async def delete_moved_secret(self, name: str, caller: Caller) -> None:
         """Delete the source of a move, through a subrequest with the caller's permissions."""
         await caller.send("delete", name)

@@ -1,7 +1,5 @@
 """KV version 2: secrets with versions. Combines the routes of the other modules into an engine."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ...common.errors import MultipleErrors, UnsupportedOperation

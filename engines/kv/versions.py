@@ -1,7 +1,5 @@
 """``delete/``, ``undelete/`` and ``destroy/``: operations on selected versions of a secret."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable
 from typing import Annotated

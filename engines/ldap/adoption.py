@@ -4,8 +4,6 @@ The old server's write-ahead log (``wal/``) holds the passwords of interrupted r
 already have.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import fields, replace

@@ -1,7 +1,5 @@
 """Service account check-out and check-in: the ``check-out`` and ``check-in`` routes of library sets."""
 
-from __future__ import annotations
-
 import secrets
 from dataclasses import replace
 from typing import Annotated, Any

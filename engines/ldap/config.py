@@ -1,11 +1,9 @@
 """The configuration of the engine: the connection to the directory, and the settings for password rotation."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.clock import rfc3339
 from ...common.errors import InvalidRequest
@@ -93,6 +91,7 @@ class Config(AutomatedRotation, DirectorySettings):
             self, bindpass=password, last_bindpass=self.bindpass, rotated=now, due=self.due_after(now)
         )  # fmt: skip
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is wrong."""
         AutomatedRotation.check(self)
@@ -122,6 +121,7 @@ class Config(AutomatedRotation, DirectorySettings):
             warnings.append("Active Directory changes passwords only over TLS: use an ldaps:// URL or starttls")
         return warnings
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, with the time of the last ``bindpass`` rotation, and without
         the client TLS certificate or unset optional fields.

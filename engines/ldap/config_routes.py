@@ -1,13 +1,11 @@
 """The ``config`` and ``rotate-root`` routes, and the directory access that the other routes build on."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import string
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, override
 
 from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
@@ -24,7 +22,6 @@ from .config import KEY, Config
 if TYPE_CHECKING:
     from .directory import Directory
 
-T = TypeVar("T")
 _DEFAULT_PASSWORD_LENGTH = 64  # as in Vault
 _RACF_PASSWORD_LENGTH, _RACF_ALPHABET = 8, string.ascii_uppercase + string.digits
 
@@ -52,26 +49,33 @@ class RootPasswordRotator(PasswordRotator[Config]):
     kind = "root"
     engine: ConfigRoutes
 
+    @override
     async def load_record(self, view: ReadView, name: str) -> Config | None:
         """Return the mount's configuration, or None if there is none. ``name`` is ignored."""
         raw = await view.get(KEY)
         return None if raw is None else Config.load(raw)
 
+    @override
     def put_record(self, view: View, name: str, record: Config) -> None:
         view.put(KEY, record.dump())
 
+    @override
     def get_password(self, record: Config) -> str:
         return record.bindpass
 
+    @override
     def with_password(self, record: Config, password: str, now: float) -> Config:
         return record.with_password(password, now)
 
+    @override
     def account_identity(self, record: Config) -> Mapping[str, str]:
         return {"binddn": record.binddn}
 
+    @override
     def rotation_event(self, name: str, record: Config) -> RotationEvent:
         return RotationEvent(["ldap/root-rotate"], "rotate-root", {"data_path": KEY})
 
+    @override
     async def check_rotatable(self, name: str, record: Config) -> None:
         """Raise InvalidRequest if ``binddn`` or ``bindpass`` is not set, or the directory is Active Directory without
         TLS.
@@ -80,12 +84,15 @@ class RootPasswordRotator(PasswordRotator[Config]):
             raise InvalidRequest("there is no password to rotate: set binddn and bindpass first")
         check_encrypted(record)
 
+    @override
     async def get_account(self, name: str, record: Config) -> _BindAccount:
         return _BindAccount(self.engine)
 
+    @override
     async def generate_password(self, name: str, record: Config) -> str:
         return await self.engine.generate_password(record)
 
+    @override
     async def password_policy(self, record: Config) -> str:
         return record.password_policy
 
@@ -104,6 +111,7 @@ class ConfigRoutes(AccountEngine):
         self._threads = DirectoryThreads()
         self.root = RootPasswordRotator(self)
 
+    @override
     async def cleanup(self) -> None:
         self._threads.close()
 
@@ -130,7 +138,7 @@ class ConfigRoutes(AccountEngine):
             raise InvalidRequest("missing LDAP configuration: write config first")
         return config, config.bind_passwords(pending, self.clock.time())
 
-    async def run_in_directory(self, operation: Callable[[Directory], T]) -> T:
+    async def run_in_directory[T](self, operation: Callable[[Directory], T]) -> T:
         """Run ``operation`` in a thread with a directory client, and return its result.
 
         Raises AccountError if the directory does not respond, ChangeRejected if it returns an error, and InvalidRequest

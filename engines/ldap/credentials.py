@@ -1,7 +1,5 @@
 """Dynamic LDAP credentials: the ``creds`` route, and the renewal and revocation of its leases."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, suppress

@@ -1,7 +1,5 @@
 """The engine's operations on an LDAP directory. They all block, so call them in a thread."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable, Sequence

@@ -1,9 +1,7 @@
 """Combines the routes of the other modules into the engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from .check_outs import CheckOutRoutes
 from .credentials import CredentialRoutes, convert_lease_data
@@ -17,6 +15,7 @@ class Ldap(CredentialRoutes, StaticRoleRoutes, CheckOutRoutes):
     A dynamically created account is deleted when its lease expires or is revoked.
     """
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a dynamic account's lease or a library check-out migrated from Vault to a lease kind and its internal
         data. Returns None for other leases.

@@ -3,8 +3,6 @@
 The text is parsed before the templates are rendered, so their output is always a value and cannot inject further lines.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field

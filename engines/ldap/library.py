@@ -1,12 +1,10 @@
 """Library sets: groups of service accounts that clients can check out (``library``)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from types import MappingProxyType
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
@@ -42,6 +40,7 @@ class LibrarySet(Settings):
         bool, Field("If true, any client can check in an account, not only the one that checked it out.")
     ] = False
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the set has no service accounts or lists one twice, or ``ttl`` exceeds
         ``max_ttl``.

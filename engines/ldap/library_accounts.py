@@ -1,9 +1,8 @@
 """The service accounts of library sets: their check-out state, and the rotation of their passwords at check-in."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import field, replace
+from typing import override
 from urllib.parse import quote
 
 from ...common.records import record_class
@@ -82,11 +81,13 @@ class LibraryPasswordRotator(PasswordRotator[LibraryAccount]):
     kind = "library"
     engine: ConfigRoutes
 
+    @override
     async def load_record(self, view: ReadView, name: str) -> LibraryAccount | None:
         """Return the stored state of the library service account ``name``, or None if there is none."""
         raw = await view.get(f"service-account/{name}")
         return None if raw is None else LibraryAccount.load(raw)
 
+    @override
     def put_record(self, view: View, name: str, record: LibraryAccount) -> None:
         view.put(f"service-account/{name}", record.dump())
 
@@ -97,27 +98,35 @@ class LibraryPasswordRotator(PasswordRotator[LibraryAccount]):
         self.pending.clear(view, name)
         view.delete(f"service-account/{name}")
 
+    @override
     def get_password(self, record: LibraryAccount) -> str:
         return record.password
 
+    @override
     def with_password(self, record: LibraryAccount, password: str, now: float) -> LibraryAccount:
         return replace(record, password=password, due=0.0, ready=True, check_out="", entity="", token="")
 
+    @override
     async def is_configured(self, view: ReadView, record: LibraryAccount) -> bool:
         return await self.engine.root.load_record(view, "") is not None
 
+    @override
     async def check_rotatable(self, name: str, record: LibraryAccount) -> None:
         check_encrypted(await self.engine.require_config())
 
+    @override
     async def get_account(self, name: str, record: LibraryAccount) -> _ServiceAccount:
         return _ServiceAccount(self.engine, record.username)
 
+    @override
     async def generate_password(self, name: str, record: LibraryAccount) -> str:
         return await self.engine.generate_password(await self.engine.require_config())
 
+    @override
     async def password_policy(self, record: LibraryAccount) -> str:
         return (await self.engine.require_config()).password_policy
 
+    @override
     def rotation_event(self, name: str, record: LibraryAccount) -> RotationEvent:
         """Return the check-in event to publish when the account's password is rotated. An account that is not yet
         ``ready`` publishes none.

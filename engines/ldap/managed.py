@@ -8,8 +8,6 @@ Different names can refer to the same account, for example because directories i
 identified by their DN.
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote
 
 from ...common.errors import InvalidRequest

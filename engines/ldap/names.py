@@ -1,7 +1,5 @@
 """Hierarchical names, such as ``team/web``, which are listed one folder at a time."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ...framework import Field, Request

@@ -1,9 +1,7 @@
 """Dynamic roles, which define the accounts that may be created: ``role``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
@@ -53,6 +51,7 @@ class Role(Settings):
     default_ttl: Annotated[int, Field("Default TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the creation or deletion LDIF is missing, an LDIF template yields no changes, or a
         template cannot be rendered with sample values.
@@ -76,6 +75,7 @@ class Role(Settings):
             f"deletion_ldif does not contain {dn!r}, which creation_ldif adds: it would remain" for dn in leftover_dns
         ]
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, omitting ``password_policy`` if it is not set."""
         data = Settings.wire(self)

@@ -1,9 +1,7 @@
 """The stored form of static roles, and the rotation of their passwords."""
 
-from __future__ import annotations
-
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.clock import rfc3339
 from ...common.errors import InvalidRequest
@@ -39,12 +37,14 @@ class StaticRole(AutomatedRotation):
     rotated: float = 0.0
     created: bool = False
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the username is missing or the rotation schedule is invalid."""
         if not self.username:
             raise InvalidRequest("username is a required field to manage a static account")
         AutomatedRotation.check(self)
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role's settings and its last and next rotation times as API response data, without its
         passwords.
@@ -96,19 +96,23 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
     kind = "static"
     engine: ConfigRoutes
 
+    @override
     async def load_record(self, view: ReadView, name: str) -> StaticRole | None:
         """Return the stored static role ``name``, or None if it does not exist."""
         raw = await view.get(f"static-role/{name}")
         return None if raw is None else StaticRole.load(raw)
 
+    @override
     def put_record(self, view: View, name: str, record: StaticRole) -> None:
         """Store the static role, marked as created, and record it as the owner of its directory account."""
         claim(view, record.username, f"static-role/{name}")
         view.put(f"static-role/{name}", replace(record, created=True).dump())
 
+    @override
     def get_password(self, record: StaticRole) -> str:
         return record.password
 
+    @override
     def with_password(self, record: StaticRole, password: str, now: float) -> StaticRole:
         """Return a copy of the role after a rotation to ``password`` at ``now``, with the previous password kept and
         the next rotation time set.
@@ -117,15 +121,19 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
             record, password=password, last_password=record.password, rotated=now, due=record.due_after(now)
         )  # fmt: skip
 
+    @override
     def is_new(self, record: StaticRole) -> bool:
         return not record.created
 
+    @override
     async def is_configured(self, view: ReadView, record: StaticRole) -> bool:
         return await self.engine.root.load_record(view, "") is not None
 
+    @override
     async def is_reset_by_root(self, record: StaticRole) -> bool:
         return not (await self.engine.require_config()).self_managed
 
+    @override
     async def check_rotatable(self, name: str, record: StaticRole) -> None:
         dn = await self.resolve_dn(record)
         if await self.engine.system.transact(lambda view: is_dn_unknown(view, record.username)):
@@ -150,15 +158,19 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
             raise InvalidRequest("the mount is self-managed: write the dn and the current password of the account")
         return record.dn
 
+    @override
     async def get_account(self, name: str, record: StaticRole) -> _StaticAccount:
         return _StaticAccount(self.engine, record, (await self.engine.require_config()).self_managed)
 
+    @override
     async def generate_password(self, name: str, record: StaticRole) -> str:
         return await self.engine.generate_password(await self.engine.require_config(), record.password_policy)
 
+    @override
     async def password_policy(self, record: StaticRole) -> str:
         return record.password_policy or (await self.engine.require_config()).password_policy
 
+    @override
     def rotation_event(self, name: str, record: StaticRole) -> RotationEvent:
         """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["ldap/static-creds-create", *(["ldap/rotate"] if record.rotated else [])]

@@ -1,7 +1,5 @@
 """Static roles, which rotate the passwords of existing accounts: ``static-role``, ``static-cred``, ``rotate-role``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -4,8 +4,6 @@ Stored durations are in nanoseconds, except in ``config/crl``. Revoked certifica
 issuer of each is derived from the certificate itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_network

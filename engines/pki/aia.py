@@ -1,8 +1,6 @@
 """URLs in certificates: where clients find the CA certificate, CRLs and OCSP servers (RFC 5280, sections 4.2.1.13 and
 4.2.2.1)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import cached_property
 from typing import Annotated, Any

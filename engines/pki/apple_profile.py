@@ -3,8 +3,6 @@
 https://developer.apple.com/documentation/devicemanagement/certificateroot
 """
 
-from __future__ import annotations
-
 import plistlib
 from collections.abc import Sequence
 from typing import Any, Final

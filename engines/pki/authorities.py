@@ -3,8 +3,6 @@
 There are few of them, and nearly every request needs some, so they are stored together.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Shared code for generating root and intermediate CA certificates: keys, subjects and extensions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import field, replace

@@ -1,7 +1,5 @@
 """Builds and signs X.509 certificates and CSRs with the builders of ``cryptography``."""
 
-from __future__ import annotations
-
 import secrets
 
 from cryptography import x509

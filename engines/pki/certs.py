@@ -1,7 +1,5 @@
 """``certs``, ``cert/SERIAL``, ``ca`` and ``ca_chain``: issued certificates, and that of the default issuer."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from cryptography import x509

@@ -3,8 +3,6 @@
 The engine sees the ``If-Modified-Since`` header only if the mount passes it through, as in Vault.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable
 from email.utils import formatdate, parsedate_to_datetime

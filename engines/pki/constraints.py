@@ -1,8 +1,6 @@
 """Name constraints: the names for which an issuer, and all issuers below it, may sign certificates (RFC 5280, section
 4.2.1.10)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """Builds and signs certificate revocation lists (RFC 5280, section 5)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

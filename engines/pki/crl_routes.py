@@ -1,7 +1,5 @@
 """``crl``, ``issuer/REF/crl``, ``crl/rotate`` and ``config/crl``: revocation lists and their settings."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import orjson

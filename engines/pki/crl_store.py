@@ -10,8 +10,6 @@ Revoking many certificates therefore costs only one new CRL, and no timer is nee
 does not run in a transaction, because each revocation in the meantime would make the transaction start again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Sequence

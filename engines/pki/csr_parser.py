@@ -1,7 +1,5 @@
 """Certificate signing requests (RFC 2986): reads them, and finds the requested names."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import replace
 from typing import Any

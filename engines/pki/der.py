@@ -4,8 +4,6 @@ Certificates, CSRs, CRLs and OCSP responses come from its builders. This module 
 API. Only ``first_value`` and ``_sequence_of`` touch a tag or a length directly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

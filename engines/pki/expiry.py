@@ -6,12 +6,10 @@
 The name of a certificate's problem is ``cert/<serial>``. See ``framework/toolkit/expiry.py`` for the other keys.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator
 from ipaddress import ip_address
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple, override
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
@@ -156,25 +154,30 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
         storage.delete(_DISMISSED + serial)
         storage.delete(CERTIFICATES + serial)
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         if not id.startswith(CERTIFICATES):
             await super().due(storage, id)
         elif await self.expiry_generation(storage):
             mark_due(storage, id)
 
+    @override
     async def expiry_generation(self, storage: ReadView) -> int:
         config = await _load_config(storage)
         return config.generation if config.enabled else 0
 
+    @override
     async def names_to_scan(self, storage: ReadView) -> AsyncIterator[str]:
         after = ""
         while serials := await storage.list(CERTIFICATES, after, _PAGE_SIZE):
             for after in serials:
                 yield CERTIFICATES + after
 
+    @override
     async def watch_stored(self, storage: View, name: str) -> None:
         self._watch(storage, await _load_leaf(storage, name))
 
+    @override
     async def on_unmarked(self, storage: View, name: str) -> None:
         leaf = await _load_leaf(storage, name)
         if leaf is None or leaf.notice_time is None:
@@ -184,6 +187,7 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
         elif (successor := await self._find_successor(storage, leaf)) and successor.not_after < leaf.not_after:
             self.system.schedule(storage, successor.not_after, name)  # which shows whether that was only a test
 
+    @override
     async def expiry_cause(self, storage: ReadView, name: str) -> AdvanceNotice | None:
         leaf, now = await _load_leaf(storage, name), self.clock.time()
         if leaf is None or leaf.notice_time is None or now < leaf.notice_time or self._is_long_expired(leaf):
@@ -195,6 +199,7 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
         names = ", ".join(leaf.names[:_MAX_NAMES_IN_CAUSE]) + " and others" * (len(leaf.names) > _MAX_NAMES_IN_CAUSE)
         return describe_expiry(f"the newest certificate for {names or 'an empty subject'}", leaf.not_after, now)
 
+    @override
     async def dismiss_expiry(self, storage: View, name: str) -> None:
         storage.put(_DISMISSED + name.removeprefix(CERTIFICATES), b"-")
 

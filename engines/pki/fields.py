@@ -1,7 +1,5 @@
 """Common fields of requests for certificates."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``issuers/import/``, ``config/ca`` and ``intermediate/set-signed``: import CAs created or signed elsewhere."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``intermediate/`` and ``sign-intermediate``: CAs that are signed by another CA."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Annotated
 

@@ -4,8 +4,6 @@ Route classes inherit from ``IssuanceBase``. Its methods run in the transaction 
 InvalidRequest with a message that explains what to change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache

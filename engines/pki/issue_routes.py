@@ -1,7 +1,5 @@
 """``issue``, ``sign`` and ``sign-verbatim``, also below ``issuer/REF/``."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``issuers``, ``issuer/REF`` and ``config/issuers``: the issuers of a mount, and the default issuer."""
 
-from __future__ import annotations
-
 from dataclasses import field, replace
 from typing import Annotated, Any
 

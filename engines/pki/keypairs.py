@@ -1,7 +1,5 @@
 """Types of key pairs: how they are generated, checked and encoded."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """``keys``, ``key/REF`` and ``config/keys``: the private keys of a mount."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 

@@ -4,14 +4,12 @@
 ``cryptography`` to interpret. Signatures are verified over the original bytes. The functions raise ``PARSE_ERRORS``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC
 from functools import cached_property
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, cast, override
 
 from asn1crypto import parser
 from cryptography import x509
@@ -88,6 +86,7 @@ class OriginalName(x509.Name):
         super().__init__(name.rdns)
         self._encoded = encoded
 
+    @override
     def public_bytes(self, backend: Any = None) -> bytes:
         return self._encoded
 
@@ -196,9 +195,11 @@ class _RepairedCertificate:
     def __getattr__(self, name: str) -> Any:
         return getattr(self.strict, name)
 
+    @override
     def __eq__(self, other: object) -> bool:
         return isinstance(other, _RepairedCertificate) and other._der == self._der
 
+    @override
     def __hash__(self) -> int:
         return hash(self._der)
 

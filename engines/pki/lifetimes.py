@@ -1,7 +1,5 @@
 """The validity period of a certificate: the requested one, within the limits of the role, mount and issuer."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Protocol

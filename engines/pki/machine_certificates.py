@@ -1,7 +1,5 @@
 """Issues and revokes the TLS certificates of machines. The server decides which names a machine may have."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 A name that is neither a host nor an e-mail address can only be a common name, and only if the role allows it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Sequence

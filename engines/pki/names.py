@@ -1,7 +1,5 @@
 """Parses the names that clients request for a certificate. Host names follow RFC 5280 and RFC 5890."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Most clients send identical requests about the certificates in use, so signed responses are cached briefly.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import Annotated, Any
 

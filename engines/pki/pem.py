@@ -4,8 +4,6 @@ Byte order marks, Windows line endings, text between the blocks, missing line br
 trusted certificates are accepted. Errors name the reason, but never contain any part of a key.
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Encodes PKCS #12 archives (RFC 7292) for ``format=pkcs12_bundle``."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from contextlib import suppress

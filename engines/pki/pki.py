@@ -1,9 +1,7 @@
 """The PKI engine, composed of classes with routes. Each of them has its own module."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from ...framework.repair import RepairRules
 from ...framework.toolkit.expiry import EXPIRY_PREFIX
@@ -39,6 +37,7 @@ class Pki(
 
     repair_rules = RepairRules(data=(CERTIFICATES, EXPIRY_PREFIX))
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert the type and internal data of a Vault PKI lease during migration. Returns None for other types."""
         return ("certificate", {"serial_number": internal["serial_number"]}) if secret_type == "pki" else None

@@ -1,7 +1,5 @@
 """``resign-crls`` and ``sign-revocation-list``: sign CRLs that combine other CRLs, or have any given content."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from dataclasses import field

@@ -1,7 +1,5 @@
 """Encodes certificates and keys for responses, according to ``format`` and ``private_key_format``."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from typing import Any

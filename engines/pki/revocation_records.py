@@ -1,7 +1,5 @@
 """The stored form of a revocation. See ``store.py`` for the keys."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -12,14 +12,13 @@ An imported CA certificate can copy the name and key identifier of another CA, a
 of a CA certificate is therefore also listed in ``_CA_CERTIFICATES``, and counts only if its signature matches.
 """
 
-from __future__ import annotations
-
 import base64
 import math
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from typing import override
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -48,6 +47,7 @@ class RevocationStore(Store):
         self._deleted_issuers = Memo(lambda _, raw: Authorities.decode(raw), 1)
         self._unrelated_folders = Memo[dict[str, set[str]]](lambda _, raw: {}, 1)  # by the ID of an issuer
 
+    @override
     async def setup(self, storage: View) -> None:
         if self.context.active:
             # The mount stays in service if its issuers are damaged, so that they can be replaced.

@@ -1,7 +1,5 @@
 """``revoke``, ``revoke-with-key`` and ``issuer/REF/revoke``."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from cryptography import x509

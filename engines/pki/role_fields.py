@@ -1,7 +1,5 @@
 """The fields of a role, which define the certificates that it allows, and their checks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any

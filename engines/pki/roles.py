@@ -1,7 +1,5 @@
 """``roles/``: the roles of a mount, which define the certificates that clients may get."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``root/`` and ``issuers/generate/root/``: root CAs, whose certificates are self-signed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated
 

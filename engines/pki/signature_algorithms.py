@@ -1,7 +1,5 @@
 """Signature algorithms for certificates, requests and CRLs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, cast
 

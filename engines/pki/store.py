@@ -13,13 +13,11 @@ crl/<authority>/         the CRLs as they were last built, and ``changed`` if so
 expiry/                  what is needed to report expiring certificates (``expiry.py``)
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 from cryptography import x509
@@ -39,7 +37,6 @@ REVOKED, REVOKED_BY, CRLS = "revoked/", "revoked-by/", "crl/"
 URLS, CLUSTER, SETUP_CA = "config/urls", "config/cluster", "config/setup-ca"
 DELETED_ISSUERS = "deleted-issuers"
 
-T = TypeVar("T")
 
 _NO_AUTHORITIES, _NO_URLS = Authorities(), Urls()
 _PUBLIC_URLS = Urls(
@@ -67,7 +64,7 @@ class Store(Engine):
         self._urls = Memo(lambda _, raw: Urls.load(orjson.loads(raw)), 1)
         self._roles = Memo(lambda _, raw: from_stored(RoleFields, orjson.loads(raw)), 1000)
 
-    async def transact(self, work: Callable[[View], Awaitable[T]]) -> T:
+    async def transact[T](self, work: Callable[[View], Awaitable[T]]) -> T:
         """Run ``work`` in a transaction, for a request that does not have one."""
         system = self.context.system
         assert system is not None

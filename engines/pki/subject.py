@@ -1,7 +1,5 @@
 """Builds certificate subjects, with the same attribute order and encoding as Vault."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Iterable, Mapping, Sequence

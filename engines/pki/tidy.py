@@ -4,15 +4,13 @@ Tidying runs in the background on the active node, in small transactions. The re
 until the server is sealed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging
 from collections.abc import Iterable
 from dataclasses import field
 from secrets import SystemRandom
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -180,6 +178,7 @@ class TidyRoutes(CrlStore):
             self.schedule_tidying(req.storage, settings, next_time)
         return effective
 
+    @override
     async def usage(self, storage: ReadView) -> Iterable[Value]:
         """Return the counts of stored and revoked certificates as metrics, if the auto-tidy settings enable that."""
         if not (await self._auto_tidy_settings(storage))["publish_stored_certificate_count_metrics"]:
@@ -190,6 +189,7 @@ class TidyRoutes(CrlStore):
             value(f"{name}revoked_certificates_stored", await _count_entries(storage, REVOKED)),
         )
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Start a scheduled auto-tidy and schedule the next one.
 
@@ -209,6 +209,7 @@ class TidyRoutes(CrlStore):
         self._start_tidy(settings, auto=True)
         self.schedule_tidying(storage, stored, 0.0)
 
+    @override
     async def cleanup(self) -> None:
         """Cancel a running tidy operation and wait for it to stop, and then release the mount's other resources."""
         await tasks.cancel_and_wait(self._task)

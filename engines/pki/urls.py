@@ -1,7 +1,5 @@
 """``config/urls`` and ``config/cluster``: the URLs in certificates, and those of the mount."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 from urllib.parse import urlsplit

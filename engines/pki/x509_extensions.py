@@ -1,7 +1,5 @@
 """X.509 extensions: lists of them, and keyUsage, extendedKeyUsage and certificatePolicies (RFC 5280, section 4.2.1)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache

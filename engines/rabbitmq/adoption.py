@@ -1,7 +1,5 @@
 """Migrates the data of the RabbitMQ engine of Vault and OpenBao."""
 
-from __future__ import annotations
-
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.toolkit.stored_config import KEY

@@ -1,10 +1,8 @@
 """Settings of a mount: ``config/connection`` and ``config/lease``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, existing
 from ...common.records import record_class
@@ -22,7 +20,6 @@ from .management import ManagementClient
 
 LEASE_CONFIG_KEY = "lease"
 
-T = TypeVar("T")
 ROOT = "root"
 """The record name under which the root password is rotated. It is the only such record."""
 PASSWORD_LENGTH = 36
@@ -52,6 +49,7 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
         self.rabbitmq = ManagementClient()
         self.root = RootPasswordRotator(self)
 
+    @override
     async def cleanup(self) -> None:
         await self.rabbitmq.close()
 
@@ -73,7 +71,7 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
             await self.system.transact(lambda view: self.root.pending.passwords(view, ROOT))
         )
 
-    async def run_as_root(self, operation: Callable[[RootCredentials], Awaitable[T]]) -> T:
+    async def run_as_root[T](self, operation: Callable[[RootCredentials], Awaitable[T]]) -> T:
         """Run ``operation`` with the root user's credentials, retrying after a 401 if they have changed meanwhile."""
         login = await self.root_credentials()
         while True:
@@ -174,33 +172,43 @@ class RootPasswordRotator(PasswordRotator[Connection]):
     kind = "root"
     engine: ConfigRoutes
 
+    @override
     async def load_record(self, view: ReadView, name: str) -> Connection | None:
         return await self.engine.config(view)
 
+    @override
     def put_record(self, view: View, name: str, record: Connection) -> None:
         view.put(KEY, record.dump())
 
+    @override
     def get_password(self, record: Connection) -> str:
         return record.password
 
+    @override
     def with_password(self, record: Connection, password: str, now: float) -> Connection:
         return replace(record, password=password, due=record.due_after(now))
 
+    @override
     def account_identity(self, record: Connection) -> Mapping[str, str]:
         return {"connection_uri": record.connection_uri, "username": record.username}
 
+    @override
     def rotation_event(self, name: str, record: Connection) -> RotationEvent:
         return RotationEvent(["rabbitmq/root-rotate"], "rotate-root", {})
 
+    @override
     async def check_rotatable(self, name: str, record: Connection) -> None:
         await self.engine.rabbitmq.verify_admin(await self.engine.root_credentials())
 
+    @override
     async def get_account(self, name: str, record: Connection) -> RootAccount:
         return RootAccount(self.engine.rabbitmq, await self.engine.root_credentials())
 
+    @override
     async def generate_password(self, name: str, record: Connection) -> str:
         return await passwords.generate(self.engine.system, record.password_policy, PASSWORD_LENGTH)
 
+    @override
     async def password_policy(self, record: Connection) -> str:
         return record.password_policy
 

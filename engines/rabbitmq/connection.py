@@ -1,7 +1,5 @@
 """The stored connection to RabbitMQ, and the credentials of its root user."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field
 from typing import Annotated

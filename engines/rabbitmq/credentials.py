@@ -1,7 +1,5 @@
 """Dynamic RabbitMQ credentials: the ``creds`` route, and the renewal and revocation of its leases."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ...common.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """Client for the RabbitMQ management API (rabbitmq.com/docs/http-api-reference)."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Roles, which define the permissions of new users: ``roles``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any

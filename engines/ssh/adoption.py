@@ -1,7 +1,5 @@
 """Migrates the SSH issuers, roles and one-time passwords of Vault and OpenBao."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """``config/ca`` and ``issuers``: the CA keys that sign SSH certificates."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@
 certify a FIDO security key (``sk-ssh-ed25519@openssh.com``) as an ordinary key, for which no private key exists.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 from collections.abc import Iterable, Mapping, Sequence

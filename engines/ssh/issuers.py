@@ -1,11 +1,9 @@
 """The issuers of a mount: the keys that sign certificates."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Any
+from typing import Any, override
 
 import orjson
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
@@ -22,6 +20,7 @@ class NoDefaultIssuer(InvalidRequest):
     """The mount has no CA yet. Clients recognize that by OpenBao's message or by Vault's, and then create one."""
 
     @property
+    @override
     def messages(self) -> list[str]:
         return [str(self), "keys haven't been configured yet"]
 

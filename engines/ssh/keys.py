@@ -1,7 +1,5 @@
 """Parses, generates and encodes SSH keys (RFC 4253, section 6.6)."""
 
-from __future__ import annotations
-
 import base64
 
 from cryptography.exceptions import UnsupportedAlgorithm

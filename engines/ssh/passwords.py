@@ -1,13 +1,11 @@
 """``creds``, ``verify`` and ``lookup``: one-time passwords (OTPs), which SSH hosts verify with this server."""
 
-from __future__ import annotations
-
 import ipaddress
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from hashlib import sha256
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -42,9 +40,11 @@ class PasswordRoutes(Store):
         super().__init__(context)
         self._old_salt = ""
 
+    @override
     async def setup(self, storage: View) -> None:
         self._old_salt = (await storage.get(OLD_SALT) or b"").decode()
 
+    @override
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert the type and internal data of a Vault OTP lease during migration. Returns None for other types."""
         if secret_type != "secret_otp_type":

@@ -1,7 +1,5 @@
 """The fields of an SSH role, which define what clients may request, and their validation."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field
 from typing import Annotated, Any

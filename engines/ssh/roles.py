@@ -1,7 +1,5 @@
 """``roles``: the routes for roles, which define the certificates and one-time passwords that clients may request."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``sign`` and ``issue``: certificates for the keys of users and hosts."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Mapping, Sequence

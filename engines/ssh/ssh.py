@@ -1,7 +1,5 @@
 """The SSH engine, composed of classes with routes. Each of them has its own module."""
 
-from __future__ import annotations
-
 from .ca import CaRoutes
 from .passwords import PasswordRoutes
 from .roles import RoleRoutes

@@ -7,8 +7,6 @@ otp/<hash>      an unused one-time password: its user, address and role
 old-salt        the salt in the hashes of one-time passwords that were migrated from Vault or OpenBao
 """
 
-from __future__ import annotations
-
 import orjson
 
 from ...framework.engine import Context, Engine

@@ -4,8 +4,6 @@
 A backup consists of the same two parts, so ``backup_format`` parses them.
 """
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

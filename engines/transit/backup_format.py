@@ -6,8 +6,6 @@ empty entry for version 0, which does not exist. In an entry, ``key`` is a symme
 public key of Ed25519. Elliptic curve and RSA keys are stored as numbers.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

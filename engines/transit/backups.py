@@ -1,7 +1,5 @@
 """``backup/`` and ``restore/``: a key as text, to keep or to move to another server."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Any
 

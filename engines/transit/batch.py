@@ -1,7 +1,5 @@
 """Batches: many inputs in one request, each with its own result or error."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from time import perf_counter

@@ -5,8 +5,6 @@ and writes the JSON of the response directly. Each function returns None if the 
 any item is invalid. The caller then processes the items one by one (see ``batch``), which reports the errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """``keys/NAME/csr`` and ``keys/NAME/set-certificate``: certificates for key pairs, issued by an external CA."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``keys/NAME/config``, ``config/keys`` and ``cache-config``: settings of a key, of the mount, and of its cache."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import orjson

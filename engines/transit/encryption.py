@@ -4,13 +4,11 @@ The result is the concatenated nonce, ciphertext and tag, or an RSA block (RFC 8
 PKCS #1 v1.5 for clients that support nothing else.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from functools import partial
 from os import urandom
-from typing import Protocol
+from typing import Protocol, override
 from weakref import ref
 
 from cryptography.exceptions import InvalidTag
@@ -128,6 +126,7 @@ class _DerivedCipher(SymmetricCipher):
         super().__init__(version.type.name, version.derive(context, version.type.size), b"")
         self._version, self._context = ref(version), context  # Weak, because the version caches this object.
 
+    @override
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
         """Decrypt ``sealed``. If that fails, retry with the key from the other key derivation function. Raises
         InvalidRequest if neither works.

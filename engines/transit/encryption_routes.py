@@ -3,8 +3,6 @@
 These routes write nothing, except when ``encrypt/`` creates a key, so standby nodes serve them too.
 """
 
-from __future__ import annotations
-
 import secrets
 from functools import partial
 from types import NoneType

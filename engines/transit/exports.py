@@ -1,7 +1,5 @@
 """``export/`` and ``byok-export/``: keys in plaintext, or wrapped for another system."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey

@@ -3,8 +3,6 @@
 Each version of such a key has a reference instead of key material, and the type of its public key.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ...common.errors import InvalidRequest

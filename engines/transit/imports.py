@@ -3,8 +3,6 @@
 import/wrapping-key    the mount's RSA key, with which imported keys are wrapped, as PKCS #8 in DER
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Annotated, Any, cast

@@ -1,7 +1,5 @@
 """``derive-key/``: a key that two parties agree on without transmitting it (ECDH, NIST SP 800-56A)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from cryptography.exceptions import UnsupportedAlgorithm

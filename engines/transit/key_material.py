@@ -1,7 +1,5 @@
 """Imports and exports key material in its various formats."""
 
-from __future__ import annotations
-
 from typing import Any, Final, cast
 
 from cryptography import x509

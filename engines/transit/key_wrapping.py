@@ -5,8 +5,6 @@ follows, wrapped with the AES key by AES-KWP (RFC 5649). Symmetric keys are wrap
 5958) in DER.
 """
 
-from __future__ import annotations
-
 import secrets
 
 from cryptography.hazmat.primitives import hashes

@@ -1,9 +1,7 @@
 """``keys/``: create, show, list, rotate, trim and delete keys."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ...common.errors import InvalidRequest, existing
 from ...framework.formats.base64text import decode
@@ -209,6 +207,7 @@ class KeyRoutes(KeyStore):
         type_, public = await look_up_external_key(system, reference)
         return replace(self.version_from_material(type_, b"", public), external=reference)
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Rotate a key when its rotation period has passed."""
         key = await self.find(storage, id)

@@ -1,7 +1,5 @@
 """The types of keys, their capabilities, and how each is generated."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """``hmac/`` and ``cmac/``: HMAC (RFC 2104), which every key supports, and AES-CMAC (NIST SP 800-38B)."""
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ The whole key is stored as one JSON text. Each version is a list
 server, ``external`` follows.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import re

@@ -1,7 +1,5 @@
 """``sign/``: signs data with a named key."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any, ClassVar

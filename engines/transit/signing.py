@@ -1,7 +1,5 @@
 """Signing and verification with RSA (RFC 8017), ECDSA (FIPS 186-5) and Ed25519 (RFC 8032)."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Any

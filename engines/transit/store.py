@@ -9,11 +9,9 @@ as the entry in the store's cache is the same object. Commits replace that entry
 the active node.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -30,8 +28,6 @@ from .named_key import CONVERGENT, Key, Version
 POLICIES, SETTINGS, CACHE = "policy/", "config/keys", "config/cache"
 _DEFAULT_CACHE_SIZE = 2000
 
-T = TypeVar("T")
-
 
 class KeyName(Params):
     name: Annotated[str, Field("Name of the key.")]
@@ -44,6 +40,7 @@ class KeyStore(Engine):
         super().__init__(context)
         self.reset_cache(0)
 
+    @override
     async def setup(self, storage: View) -> None:
         self.reset_cache(await self.cache_size(storage))
 
@@ -61,7 +58,7 @@ class KeyStore(Engine):
         raw = await storage.get(SETTINGS)
         return {} if raw is None else orjson.loads(raw)
 
-    async def transact(self, work: Callable[[View], Awaitable[T]]) -> T:
+    async def transact[T](self, work: Callable[[View], Awaitable[T]]) -> T:
         """Run ``work`` in a transaction, for a request that does not have one."""
         system = self.context.system
         assert system is not None

@@ -1,7 +1,5 @@
 """``hash`` and ``random``, which need no key."""
 
-from __future__ import annotations
-
 from ...common.errors import InvalidRequest
 from ...framework.engine import Engine
 from ...framework.messages import Request, Response

@@ -1,7 +1,5 @@
 """Combines the routes of the other modules into the transit engine."""
 
-from __future__ import annotations
-
 from .backups import BackupRoutes
 from .certificates import CertificateRoutes
 from .config import ConfigRoutes

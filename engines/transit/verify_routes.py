@@ -1,7 +1,5 @@
 """``verify/``, for signatures, HMACs and CMACs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Annotated, Any

@@ -4,18 +4,15 @@ The standard library and uvloop try the addresses one after another, so the firs
 timeout, on every attempt. These functions start on the next address after a short delay instead (RFC 8305).
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from ssl import SSLContext
-from typing import Any, TypeVar
+from typing import Any, override
 
 from . import resolver
 
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 _NEXT_ADDRESS_DELAY_SECONDS = 0.25
 
 
@@ -29,6 +26,7 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     class Loop(uvloop.Loop):
         """uvloop itself resolves names in C, on four threads that all names share."""
 
+        @override
         async def getaddrinfo(
             self, host: Any, port: Any, *, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0
         ) -> list[Any]:
@@ -40,6 +38,7 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
                     await asyncio.wrap_future(lookup.answer)
             return lookup.results(port, family, type, proto, flags)
 
+        @override
         async def create_connection(
             self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any
         ) -> Any:
@@ -48,7 +47,7 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     return Loop()
 
 
-async def connect_tls(
+async def connect_tls[P: asyncio.BaseProtocol](
     protocol: Callable[[], P], host: str, port: int, context: SSLContext
 ) -> tuple[asyncio.Transport, P]:
     """Like ``loop.create_connection``, on any event loop. The caller must set a timeout. Raises OSError."""

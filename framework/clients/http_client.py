@@ -4,14 +4,12 @@ Clients keep no cookies, follow redirects only on request, and send no credentia
 headers. ``stdlib_http_client`` has a second implementation, for servers that would not load aiohttp's client otherwise.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.proxies import supported_proxy
 from ...common.records import record_class
@@ -131,6 +129,7 @@ class HttpClient(BaseHttpClient):
         self._proxies = proxies
         self._session: ClientSession | None = None
 
+    @override
     async def _send(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
     ) -> Response:
@@ -198,6 +197,7 @@ class HttpClient(BaseHttpClient):
         except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
             raise TransportError(describe_error(error), error) from None
 
+    @override
     async def close(self) -> None:
         """Close the aiohttp session and its pooled connections, if it is open."""
         if self._session is not None:

@@ -1,10 +1,8 @@
 """Requests to the JSON APIs of other services."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import orjson
@@ -16,8 +14,6 @@ from ..messages import NOTHING, Intent
 from ..storage import View
 from .http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
 from .retries import TIMEOUT, ApiRetries
-
-T = TypeVar("T")
 
 _JSON = "application/json"
 _NOT_JSON = "the body is not a JSON object"
@@ -105,7 +101,7 @@ async def request_json(
     raise ApiError(f"{service} returned {response.status}: {reason}", response.status, code, details, payload or {})
 
 
-async def settle_if_rejected(system: System, intent: Intent, request: Awaitable[T]) -> T:
+async def settle_if_rejected[T](system: System, intent: Intent, request: Awaitable[T]) -> T:
     """Await a request that creates the object of ``intent``. Raises ApiError on failure.
 
     If the service rejects the request, the intent is settled, because there is nothing to recover.

@@ -1,7 +1,5 @@
 """A client for the Kubernetes API server, its connection settings, and label selectors."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Mapping

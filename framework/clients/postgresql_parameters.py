@@ -4,8 +4,6 @@ A parameter comes from the connection string, else from the service file, else f
 URL, or keyword/value pairs such as ``host=db user=app dbname=shop``. The tests compare the results with ``psql``.
 """
 
-from __future__ import annotations
-
 import configparser
 import logging
 import os
@@ -155,7 +153,7 @@ def _read_service(name: str) -> dict[str, str]:
         services = configparser.ConfigParser(interpolation=None, strict=False, delimiters="=")
         try:
             services.read(path)
-        except (configparser.Error, UnicodeError):  # the error would quote a line, which can have a password
+        except configparser.Error, UnicodeError:  # the error would quote a line, which can have a password
             raise invalid_url(f"the service file {path} is not valid") from None
         if services.has_section(name):
             return {key: value for key, value in services[name].items() if value}

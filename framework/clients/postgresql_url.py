@@ -5,8 +5,6 @@ settings, so this module removes those that libpq does not send. It also tries t
 one timeout for all of them, and so never gets past a host that does not respond.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

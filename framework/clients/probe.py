@@ -1,7 +1,5 @@
 """Tests whether an HTTP service can be reached. It sends no request, because some receivers act on any method."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import urlsplit
 

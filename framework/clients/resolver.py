@@ -4,8 +4,6 @@ Each name has at most one lookup at a time, on a thread of its own, so a name th
 not cached, but the last one is used while the resolver is failing or slow (RFC 8767).
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from concurrent.futures import Future, wait

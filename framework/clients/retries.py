@@ -1,10 +1,8 @@
 """Decides which responses of other services are worth a retry within one request. ``backoff`` has the delays."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
-from typing import Any
+from typing import Any, override
 
 from ...common.backoff import Backoff, retry_after_seconds
 
@@ -84,6 +82,7 @@ class ApiRetries(Retries):
         super().__init__(seconds, **pauses)
         self._repeatable, self._temporary = repeatable, (b"ateLimitExceeded", *temporary)
 
+    @override
     def is_temporary(self, status: int, body: bytes) -> bool:
         """Return whether a failed request may be retried. Rate limiting and the listed error codes always qualify;
         timeouts, connection failures and transient statuses only for idempotent requests.

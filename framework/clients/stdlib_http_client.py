@@ -4,8 +4,6 @@ Raft joins, auto-unseal and Kubernetes service registration use it, because aioh
 to import and 11 of 50 MB from then on. Everything else uses ``HttpClient``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading
@@ -21,6 +19,7 @@ from http.client import (
     UnknownProtocol,
 )
 from ssl import SSLContext
+from typing import override
 from urllib.parse import SplitResult, urlsplit
 
 from multidict import CIMultiDict
@@ -57,6 +56,7 @@ class StdlibHttpClient(BaseHttpClient):
             accept_short_wildcards(self._tls, server_name)
         return self._tls
 
+    @override
     async def _send(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
     ) -> Response:

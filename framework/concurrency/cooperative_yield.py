@@ -1,7 +1,5 @@
 """Cooperative yielding for long work on the event loop, so that requests can run in between."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,19 +1,15 @@
 """Helpers for background tasks: tracking, cancellation, retries and locks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any, override
 from weakref import WeakValueDictionary
 
 from ...common.backoff import Backoff
 from ...common.errors import CaveauError, forget_traceback
 from ..problems import Job, Problems
-
-T = TypeVar("T")
 
 FATAL = "fatal"
 """The key that marks a failure as one that must stop the server, in the context of the loop's exception handler."""
@@ -26,7 +22,7 @@ class Group(set[asyncio.Task[Any]]):
         """Return the unfinished tasks whose names begin with ``prefix``."""
         return [task for task in self if task.get_name().startswith(prefix)]
 
-    def spawn(self, work: Coroutine[Any, Any, T], name: str | None = None) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T], name: str | None = None) -> asyncio.Task[T]:
         """Start a task, and keep it in the set until it finishes."""
         task = asyncio.create_task(work, name=name)
         self.add(task)
@@ -34,7 +30,7 @@ class Group(set[asyncio.Task[Any]]):
         return task
 
 
-def essential(task: asyncio.Task[T]) -> asyncio.Task[T]:
+def essential[T](task: asyncio.Task[T]) -> asyncio.Task[T]:
     """Mark a long-running task that nothing restarts. If it fails unexpectedly, the server exits."""
     task.add_done_callback(_report_failure)
     return task
@@ -55,7 +51,7 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
     await asyncio.gather(*started, return_exceptions=True)
 
 
-async def shield(work: Awaitable[T]) -> T:
+async def shield[T](work: Awaitable[T]) -> T:
     """Return the result of ``work``, which continues if the caller is cancelled.
 
     After a cancellation, ``asyncio.shield`` logs any error of the work, even one that is expected and that another
@@ -95,9 +91,10 @@ async def retry_until_success(
         job.clear()  # also if the work was cancelled, because it is no longer needed
 
 
-class SharedFuture(asyncio.Future[T]):
+class SharedFuture[T](asyncio.Future[T]):
     """A future that cancelling one waiter does not cancel. Unlike ``shield``, it needs no future per waiter."""
 
+    @override
     def cancel(self, msg: object = None) -> bool:
         return False
 

@@ -1,7 +1,5 @@
 """Base64url encoding, and decoding of the base64 that clients send."""
 
-from __future__ import annotations
-
 import re
 
 from pybase64 import b64decode, urlsafe_b64encode
@@ -73,5 +71,5 @@ def decode_text(text: str) -> str:
     """
     try:
         return decode(text).decode() or text
-    except (InvalidRequest, UnicodeDecodeError):
+    except InvalidRequest, UnicodeDecodeError:
         return text

@@ -4,8 +4,6 @@ cronsim parses and evaluates them, but follows Debian's cron. This module transl
 day fields combine, steps in the day of the week, time zones, and daylight saving time.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from contextlib import suppress

@@ -9,8 +9,6 @@ The language is that of Vault's audit filters:
 A selector is one of the five names in `FIELDS`, or a JSON pointer (RFC 6901) into the entry.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
@@ -97,7 +95,7 @@ def parse_exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None =
             )
             for test, fields in pairs
         )
-    except (ValueError, AttributeError, TypeError, KeyError):
+    except ValueError, AttributeError, TypeError, KeyError:
         raise InvalidRequest(
             'exclude must be a JSON list of {"condition": "...", "fields": ["/response/data"]}'
         ) from None

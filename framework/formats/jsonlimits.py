@@ -1,7 +1,5 @@
 """Limits for the JSON in a request, because parsed JSON can take far more memory than its text."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

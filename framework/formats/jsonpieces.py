@@ -7,8 +7,6 @@ object that is still open at the end of a piece is continued by the next ones.
 To find the cut points, Python code looks only at brackets. Everything else is done by methods of ``bytes``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -3,8 +3,6 @@
 Stored templates are translated whenever they are rendered. New input is rejected if its translation differs from it.
 """
 
-from __future__ import annotations
-
 import re
 
 # A string or a comment that is not closed also matches, which keeps the time linear.

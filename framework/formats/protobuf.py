@@ -21,8 +21,6 @@ keeps the nesting within the library's depth limit: declare such a field as ``by
 The library is imported when the first message is encoded or decoded. No generated code is involved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from types import UnionType

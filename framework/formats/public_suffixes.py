@@ -1,7 +1,5 @@
 """The Public Suffix List: the domains under which unrelated parties have names, such as co.uk or duckdns.org."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 

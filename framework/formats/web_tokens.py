@@ -4,12 +4,10 @@ Callers check claims such as ``exp`` and ``aud`` themselves: each auth method ha
 types, and uses the injected clock. PyJWT is imported on first use, because the import takes 50 ms.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, override
 
 import orjson
 from pybase64 import b64decode
@@ -41,7 +39,7 @@ class Jws:
             decoded = _decoder().decode_complete(compact, options={"verify_signature": False})
             # PyJWT's JSON parser accepts NaN and lone surrogates, which cannot be stored or logged.
             header = orjson.loads(json.dumps(decoded["header"]))
-        except (PyJWTError, ValueError, RecursionError):
+        except PyJWTError, ValueError, RecursionError:
             raise ValueError(_MALFORMED) from None
         return cls(header, decoded["payload"], compact)
 
@@ -57,7 +55,7 @@ class Jws:
             return False
         try:
             _decoder().decode(self.compact, Key.load(key, algorithm, jws=_decoder()), [algorithm])
-        except (PyJWTError, TypeError, ValueError):  # the last two: the key does not fit the algorithm
+        except PyJWTError, TypeError, ValueError:  # the last two: the key does not fit the algorithm
             return False
         return True
 
@@ -80,7 +78,7 @@ class WebToken:
         try:
             claims = orjson.loads(jws.payload)  # unlike PyJWT's parser, it rejects an "exp" of NaN or Infinity
             orjson.dumps(claims)  # rejects nesting that is too deep to be stored
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise ValueError(_MALFORMED) from None
         if not isinstance(claims, dict) or jws.header.keys() & {"crit", "b64"}:
             raise ValueError(
@@ -95,7 +93,7 @@ def sign_token(claims: Mapping[str, Any], key: Any, algorithm: str, header: Mapp
 
     try:
         return jwt.encode(dict(claims), jwt.Key.load(key, algorithm), algorithm, dict(header))
-    except (jwt.PyJWTError, TypeError, AttributeError):  # the last one: a public key cannot sign
+    except jwt.PyJWTError, TypeError, AttributeError:  # the last one: a public key cannot sign
         raise ValueError(f"the key cannot sign with {algorithm}") from None
 
 
@@ -125,11 +123,13 @@ def _decoder() -> PyJWS:
     from jwt import PyJWS
 
     class Decoder(PyJWS):
+        @override
         def _validate_headers(self, headers: dict[str, Any], *, encoding: bool = False) -> None:
             """Skip PyJWT's checks of ``kid`` and ``crit``: Vault accepts ``"kid": null``, and ``WebToken.parse``
             rejects every ``crit``. If PyJWT renames this undocumented method, the decoder only becomes stricter."""
 
         @staticmethod
+        @override
         def _decode_base64url_segment(segment: bytes, name: str) -> bytes:
             """Decode either base64 alphabet, with or without padding, and ignore unused bits. Raises ValueError.
 

@@ -1,7 +1,5 @@
 """The OpenAPI 3.0.2 document of an engine, derived from its routes."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections import defaultdict

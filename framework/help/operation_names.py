@@ -4,8 +4,6 @@ Generated clients derive method and type names from the IDs, so they match Vault
 rules, and ``Names`` has the exceptions.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The texts of ``caveau path-help`` and ``?help=1``, derived from an engine's routes."""
 
-from __future__ import annotations
-
 import textwrap
 
 from ..engine import Engine

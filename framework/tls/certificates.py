@@ -1,7 +1,5 @@
 """Helpers for the certificates that the server generates for nodes, dev servers, plugins and ACME challenges."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Finds a server certificate that was installed without its intermediate, such as certbot's ``cert.pem``."""
 
-from __future__ import annotations
-
 import logging
 import ssl
 from contextlib import suppress
@@ -47,7 +45,7 @@ def is_from_public_ca(certificate: x509.Certificate) -> bool:
     """Return whether a server's certificate claims a policy under which it must have an intermediate."""
     try:
         policies = certificate.extensions.get_extension_for_class(x509.CertificatePolicies).value
-    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType:
         return False
     return any(policy.policy_identifier.dotted_string.startswith(_PUBLIC_POLICIES) for policy in policies)
 

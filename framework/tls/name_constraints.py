@@ -1,7 +1,5 @@
 """Checks names against an issuer's name constraints (RFC 5280, section 4.2.1.10)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit

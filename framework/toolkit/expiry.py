@@ -7,8 +7,6 @@ An engine writes a marker from a scheduled job. The server reads only the marked
 the size of the mount. A marker is only a hint: the object itself decides whether there is a problem.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import ClassVar, Final

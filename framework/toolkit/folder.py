@@ -1,11 +1,8 @@
 """A typed collection of stored records, keyed by name."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping
 from itertools import batched
 from types import MappingProxyType
-from typing import Generic, TypeVar
 
 from ..concurrency.cooperative_yield import CooperativeYield
 from ..memo import Memo
@@ -13,12 +10,10 @@ from ..recent_cache import IDLE_SECONDS
 from ..storage import ReadView, View
 from ..stored_record import StoredRecord
 
-R = TypeVar("R", bound=StoredRecord)
-
 _RECORDS_PER_STEP = 50
 
 
-class Folder(Generic[R]):
+class Folder[R: StoredRecord]:
     """The records under the storage prefix ``path``, which ends in a slash. ``builtin`` records exist even if they are
     not stored.
     """

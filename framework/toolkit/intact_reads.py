@@ -1,7 +1,5 @@
 """Reads that skip damaged entries, so that one damaged entry does not break unrelated work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import cast
 
@@ -16,7 +14,7 @@ def decrypt_intact(decrypt: Decrypt, key: str, ciphertext: bytes) -> bytes | Non
     """Return the value of an entry, or None if it does not decrypt. The damage is not reported."""
     try:
         return decrypt(key, ciphertext)
-    except (CorruptEntry, UnicodeEncodeError):  # the latter: a damaged key is no longer text
+    except CorruptEntry, UnicodeEncodeError:  # the latter: a damaged key is no longer text
         return None
 
 

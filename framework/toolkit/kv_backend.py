@@ -4,8 +4,6 @@ The server can move and copy their secrets, search their names, and report who c
 their paths, and which requests a user would make to do the same manually.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, ClassVar

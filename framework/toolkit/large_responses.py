@@ -1,19 +1,14 @@
 """Makes a read wait for memory before it builds a large response."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from ..messages import Request
 
 SMALL_RESPONSE_BYTES = 64 << 10
 """A response of up to this size never waits for memory."""
 
-_Value = TypeVar("_Value", bound=bytes | None)
 
-
-async def load_for_response(req: Request, load: Callable[[], Awaitable[_Value]]) -> _Value:
+async def load_for_response[Value: bytes | None](req: Request, load: Callable[[], Awaitable[Value]]) -> Value:
     """Return the result of ``load``, once there is memory to send it. ``load`` may be called twice."""
     value = await load()
     if value is None or len(value) <= SMALL_RESPONSE_BYTES or (waiting := req.reserve_memory(len(value))) is None:

@@ -1,10 +1,8 @@
 """Rotation schedules: a fixed period, or a cron expression."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Self, override
 
 from ...common.clock import system_time
 from ...common.errors import InvalidRequest
@@ -44,6 +42,7 @@ class Schedule(Settings):
     rotation_schedule: Expression = ""
     rotation_window: Window = 0
 
+    @override
     def check(self) -> None:
         """Validate the rotation settings. Raises InvalidRequest if both a period and a cron expression are set, the
         expression is invalid, a window has no expression, or a duration is too short.

@@ -1,8 +1,6 @@
 """Base classes and helpers for engines and auth methods that store a configuration."""
 
-from __future__ import annotations
-
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, override
 from urllib.parse import urlsplit
 
 from ...common.errors import InvalidRequest, existing
@@ -17,15 +15,14 @@ from ..storage import ReadView
 KEY = "config"
 _CACHE_SIZE = 100
 
-C = TypeVar("C", bound=Settings)
 
-
-class StoredConfig(Generic[C], Engine):
+class StoredConfig[C: Settings](Engine):
     """The base class of engines with a stored configuration, whose class is ``record``."""
 
     record: ClassVar[type[Settings]]
     _configs: ClassVar[Memo[Any]]
 
+    @override
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         if record := cls.__dict__.get("record"):
@@ -37,7 +34,7 @@ class StoredConfig(Generic[C], Engine):
         return None if raw is None else self._configs(self.context.uuid, raw)
 
 
-class ReadableConfig(StoredConfig[C]):
+class ReadableConfig[C: Settings](StoredConfig[C]):
     """A stored configuration with a route to read it."""
 
     @read("config")

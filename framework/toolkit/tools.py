@@ -1,7 +1,5 @@
 """Hashes and random bytes, which both ``sys/tools`` and transit offer to anyone with a token."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

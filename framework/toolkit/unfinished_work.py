@@ -1,7 +1,5 @@
 """The base class of engines whose work in another system continues after its request, and has no intent."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from ..engine import Engine

@@ -1,11 +1,10 @@
 """Tallies each pre-vote and election from the recorded messages, and from the reasons that the voters gave."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from dataclasses import dataclass, field
 from operator import attrgetter
+from typing import override
 
 from ..units import enumeration
 from .run import NodeState, Run
@@ -48,6 +47,7 @@ class Campaign:
     def describe_quorum(self) -> str:
         return f"its configuration requires {self.quorum} of {enumeration(sorted(self.voters))}"
 
+    @override
     def __str__(self) -> str:
         is_pre_vote = self.request == "PreVote"
         text = f"{self.node} starts {'a pre-vote for' if is_pre_vote else 'an election at'} term {self.term}"

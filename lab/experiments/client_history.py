@@ -4,8 +4,6 @@ Each key has one writer, whose values are the start times of its writes. Values 
 return less than any client had seen when that read began.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

@@ -19,8 +19,6 @@
 Times are from the machine's monotonic clock.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence

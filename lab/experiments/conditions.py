@@ -1,7 +1,5 @@
 """Derives the state of each link, disk and node from the statements that are currently active."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import permutations

@@ -1,7 +1,5 @@
 """The data model of an experiment. All times are in seconds."""
 
-from __future__ import annotations
-
 import operator
 from dataclasses import dataclass, replace
 from math import inf

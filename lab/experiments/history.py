@@ -1,7 +1,5 @@
 """Derives what has happened in a run from the recorded states of its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -10,8 +10,6 @@ Each line is a statement. It is active from the start, or from the time or event
 parses the individual statements.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds the periods in which a cluster had no leader, and says why each one lasted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The metrics that summarize a run. ``expect`` statements refer to them by name."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

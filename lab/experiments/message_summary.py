@@ -1,7 +1,5 @@
 """Summarizes the Raft messages between nodes for the record of a run."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 from ...storage.raft.log.commands import NO_OP

@@ -1,7 +1,5 @@
 """Summarizes many runs of an experiment and points out the outliers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from math import inf
 from typing import NamedTuple

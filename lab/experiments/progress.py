@@ -3,12 +3,10 @@
 Each ``Phase`` is checked by itself. The bounds are generous, so that a violation is a defect and not bad luck.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import pairwise, permutations
 from math import inf
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 from ..units import byte_size, duration
 from .request_path import RequestPaths
@@ -33,6 +31,7 @@ class Traffic(NamedTuple):
     sent: int
     needed: int
 
+    @override
     def __str__(self) -> str:
         return f"{byte_size(self.sent)} sent to {self.node}, {byte_size(self.needed)} needed"
 

@@ -1,7 +1,5 @@
 """The report that ``-format=json`` prints and ``-compare`` reads. All times are in seconds."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds where a client's request is at a given moment, from the recorded states and messages."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Sequence

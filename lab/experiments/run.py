@@ -1,11 +1,9 @@
 """The record of one run of an experiment. Times are in seconds since its start, and may be negative."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 from ..arrivals import Arrivals
 from ..shape import Link
@@ -245,6 +243,7 @@ class Violation(NamedTuple):
     at: float = inf
     rule: BrokenRule | None = None
 
+    @override
     def __str__(self) -> str:
         if self.rule:
             return f"Broken rule ({self.rule.section}): {self.description}.\n    {self.first}"

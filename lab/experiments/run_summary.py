@@ -1,7 +1,5 @@
 """Describes a run as text for a terminal."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The latency that a run would have with faster disks or a faster network. Times are in seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from math import inf
 from statistics import median

@@ -1,7 +1,5 @@
 """Parses the individual statements of an experiment."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches

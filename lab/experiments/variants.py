@@ -1,8 +1,6 @@
 """The bugs that ``break`` can put into simulated nodes. ``simulation.switches`` implements them."""
 
-from __future__ import annotations
-
-from typing import NamedTuple
+from typing import NamedTuple, override
 
 
 class Variant(NamedTuple):
@@ -13,6 +11,7 @@ class Variant(NamedTuple):
     function: str
     file: str
 
+    @override
     def __str__(self) -> str:
         return f"{self.effect}. See {self.section}, and {self.function} in storage/raft/{self.file}."
 

@@ -1,7 +1,5 @@
 """The words of the experiment language. The parser, its error messages and the reference page use these tables."""
 
-from __future__ import annotations
-
 
 class Keyword:
     """What a statement means, in Markdown, with examples."""

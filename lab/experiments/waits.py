@@ -1,7 +1,5 @@
 """Explains the long waits of clients by the steps of their requests, and measures how far the followers lag."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

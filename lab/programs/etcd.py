@@ -1,7 +1,5 @@
 """etcd, through its HTTP/JSON API."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 
 from .program import CLIENTS, RAFT, Environment, find_binary

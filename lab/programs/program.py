@@ -1,7 +1,5 @@
 """The interface through which experiments run a cluster of a product."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping
 from dataclasses import dataclass

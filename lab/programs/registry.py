@@ -1,7 +1,5 @@
 """The registry of the products that experiments can run on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A cluster of full servers, and the HTTP clients that load it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import signal

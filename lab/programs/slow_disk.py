@@ -12,8 +12,6 @@ a sync takes about 0.03 ms longer.
 The lab's own nodes do not need this: see ``lab.process.SlowFile``.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import struct

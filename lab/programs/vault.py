@@ -1,7 +1,5 @@
 """Vault, OpenBao and the full Caveau server, with a KV version 1 mount."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

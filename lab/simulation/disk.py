@@ -1,7 +1,5 @@
 """An in-memory disk that can simulate power loss, after which each unsynced write is lost, kept or torn."""
 
-from __future__ import annotations
-
 import errno
 import random
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Carries out the statements that only a simulation supports."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from functools import partial

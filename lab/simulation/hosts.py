@@ -1,14 +1,12 @@
 """Hosts for simulated nodes, each with a simulated process and disk."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, cast, override
 
 from ...common.errors import StorageDamaged, StoreError
 from ...storage.raft.consensus.timeouts import Timeouts
@@ -46,6 +44,7 @@ class TimedDisk(SimulatedDisk, Stopwatch):
         self._rng = rng
         self.delay = 0.0
 
+    @override
     def begin_operation(self, operation: str, size: int = 0) -> None:
         """Account for a disk operation on ``size`` bytes: raise an injected failure if one is due, and otherwise add
         its simulated duration to ``took``.
@@ -75,11 +74,13 @@ class SimulatedStorage(NodeStorage):
         """Return whether the condition holds that ``SqliteStateMachine.wait_for_log`` would wait for."""
         return self.state_machine.index <= self._log.durable_index
 
+    @override
     async def bootstrap(self, configuration: Configuration) -> None:
         """Store the initial cluster membership in the state machine, and make it durable."""
         self.state_machine.configuration = configuration
         self.state_machine.checkpoint()
 
+    @override
     async def open(self) -> RaftLog:
         """Recover the Raft log from the simulated disk, flush it, and return it. If it is damaged and peers can repair
         it, start over with a placeholder, as ``NodeStorage`` does. Raises StorageDamaged otherwise."""
@@ -99,12 +100,15 @@ class SimulatedStorage(NodeStorage):
     def _recover_log(self) -> RaftLog:
         return recover_log(Wal(self._simulated, self._segment_bytes, clock=self._simulated.clock), self.state_machine)
 
+    @override
     def delete_damaged_files(self) -> None:
         """Do nothing, because ``open`` keeps no damaged files."""
 
+    @override
     async def was_removed(self) -> bool:
         return REMOVED_MARKER in self._simulated.names()
 
+    @override
     async def mark_removed(self, index: int) -> None:
         self._simulated.create(REMOVED_MARKER, 0)
 

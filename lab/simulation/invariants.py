@@ -5,12 +5,10 @@ and catch a rule that is wrong or missing. Leader Completeness (``history``) and
 (``client_history``) need only the trace, so those modules check them for real nodes too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from math import inf
-from typing import Any
+from typing import Any, override
 
 from ...common.errors import StoreError
 from ...storage.raft.consensus.progress import FollowerState
@@ -137,6 +135,7 @@ class _CheckedRaft(TracedRaft):
         self._rejections: dict[str, tuple[int, float]] = {}  # by follower: how many in a row, and when the last came
         super().__init__(*args, **kwargs)
 
+    @override
     def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
         if isinstance(message, AppendEntriesResponse):
             self._count_rejections(sender, message)
@@ -158,6 +157,7 @@ class _CheckedRaft(TracedRaft):
             is_immediate = progress.state is FollowerState.PROBE and response.sent_at < rejected_at + _IMMEDIATE_SECONDS
             self._rejections[peer] = count + is_immediate, self.clock()
 
+    @override
     def propose(self, proposal: Proposal) -> None:
         def check_and_respond(index: int, error: Exception | None) -> None:
             if error is None:
@@ -166,6 +166,7 @@ class _CheckedRaft(TracedRaft):
 
         super().propose(replace(proposal, callback=check_and_respond) if proposal.rows else proposal)
 
+    @override
     def begin_cycle(self) -> None:
         for peer, (count, _) in self._rejections.items():
             if count > _MAX_REPEATED_PROBES:  # each takes microseconds of simulated time, so the run would never end
@@ -173,6 +174,7 @@ class _CheckedRaft(TracedRaft):
         super().begin_cycle()
         self.invariants.check_step(self)
 
+    @override
     def commit(self) -> list[Update]:
         updates = super().commit()
         if updates:

@@ -1,11 +1,9 @@
 """Records each step of a simulated node, and passes it to the ``rules``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, override
 
 from ...common.errors import StoreError
 from ...storage.raft.consensus.outputs import BackgroundRunner
@@ -20,7 +18,6 @@ from .hosts import SimulatedHost
 from .rules import RESTART, RULES
 from .steps import LEADER, Extensions, Log, Memory, Position, RaftState, Read, Rule, Step, configurations_in
 
-_Result = TypeVar("_Result")
 _Report = Callable[[str, str, BrokenRule], None]
 
 _MAX_FRUITLESS_STEPS = 10_000
@@ -153,7 +150,7 @@ class _ObservedRaft(TracedRaft):
         step.finish(self._state)
         self.observer.on_step(step, rules)
 
-    def _take_step(self, action: Callable[[], _Result], **inputs: Any) -> _Result:
+    def _take_step[Result](self, action: Callable[[], Result], **inputs: Any) -> Result:
         if self._step is not None:
             return action()
         step = self._step = self._begin_step(**inputs)
@@ -170,6 +167,7 @@ class _ObservedRaft(TracedRaft):
             elif step.transmitted or step.reads:
                 self._judge(step, RULES.on_output)
 
+    @override
     def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
         action = partial(super().step, sender, message)
         if isinstance(message, AppendEntriesDelayed):
@@ -179,19 +177,23 @@ class _ObservedRaft(TracedRaft):
             self._forwarded_reads.setdefault((sender, message.request_id), arrival)  # a duplicate is the same read
         return self._take_step(action, sender=sender, received=message)
 
+    @override
     def on_connection_change(self, peer: str, connected: bool) -> None:
         self._take_step(partial(super().on_connection_change, peer, connected))
 
+    @override
     def begin_cycle(self) -> None:
         if (self.observer.fruitless_steps or 0) > _MAX_FRUITLESS_STEPS:
             raise StoreError("the simulation has stopped it, because nothing has been committed for a long time")
         self._take_step(super().begin_cycle)
 
+    @override
     def commit(self) -> list[Update]:
         self._memory.was_timed_out |= self.must_time_out
         installed = self._host.state.take_installed()
         return self._take_step(super().commit, installed=installed and Position(*installed))
 
+    @override
     def finish_cycle(self, applied: Any) -> None:
         finish = super().finish_cycle
 

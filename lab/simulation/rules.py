@@ -9,8 +9,6 @@ term gets a StaleTermResponse. An AppendEntriesResponse names the next index, an
 whose sign is only a flag.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from ...storage.raft.transport.messages import (

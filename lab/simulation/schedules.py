@@ -1,7 +1,5 @@
 """Generates random experiments, for ``caveau lab -search`` and for the tests."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Searches random experiments for a violation or an extreme measurement, and shrinks the result."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

@@ -1,20 +1,16 @@
 """The terms in which ``rules`` describes Raft: a node's state, one step, and what its messages have told it so far."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple, override
 
 from ...storage.raft.interface import Configuration, Role
 from ...storage.raft.log.commands import EntryKind, decode_configuration
 from ...storage.raft.log.wal import Entry
 from ...storage.raft.transport import messages
 from ...storage.raft.transport.messages import AppendEntries, InstallSnapshot, Message
-
-_Message = TypeVar("_Message", bound=Message)
 
 FOLLOWER, CANDIDATE, LEADER = Role.FOLLOWER, Role.CANDIDATE, Role.LEADER
 
@@ -25,6 +21,7 @@ class Position(NamedTuple):
     term: int
     index: int  # type: ignore[assignment]  # shadows tuple.index
 
+    @override
     def __str__(self) -> str:
         return f"entry {self.index} of term {self.term}"
 
@@ -275,7 +272,7 @@ class Step:
         seconds = self.extensions.lease_seconds
         return bool(seconds) and (self.before.role is LEADER or self.now < self.memory.lease_granted_at + seconds)
 
-    def sends(self, kind: type[_Message]) -> Sequence[tuple[str, _Message]]:
+    def sends[Sent: Message](self, kind: type[Sent]) -> Sequence[tuple[str, Sent]]:
         if kind not in self.sent_types:
             return ()
         return [(peer, message) for peer, message in self.sent if isinstance(message, kind)]

@@ -1,7 +1,5 @@
 """Follows what a simulated disk has really synced, so that the rules need not believe a node's own account."""
 
-from __future__ import annotations
-
 from ...storage.raft.log.raft_log import RaftLog
 from ...storage.raft.log.segment import RECORD_HEADER_BYTES, RecordKind, find_record_headers, parse_record_header
 from ...storage.raft.log.wal import SEGMENT_SUFFIX

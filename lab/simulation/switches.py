@@ -4,12 +4,10 @@ These nodes can lose data. They exist only as subclasses in this module, which o
 setting or request can activate them in a server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from math import inf
-from typing import Any
+from typing import Any, override
 from unittest.mock import patch
 
 from ...storage.raft.consensus.election import Election
@@ -23,6 +21,7 @@ from ..traced_raft import TracedRaft
 
 
 class _WithoutPreVote(Election):
+    @override
     def become_pre_candidate(self) -> None:
         """Increment the term and request votes immediately, as in the Raft paper."""
         if self.is_voter and not self._damage.log_incomplete:
@@ -33,6 +32,7 @@ class _WithoutPreVote(Election):
 
 class _GrantsNoLease(Election):
     @property
+    @override
     def _in_lease(self) -> bool:
         """Consider every candidate, even immediately after a heartbeat."""
         return False
@@ -40,12 +40,14 @@ class _GrantsNoLease(Election):
 
 class _HoldsNoLease(Replication):
     @property
+    @override
     def lease_expiry(self) -> float:
         """Never rely on a lease, so that every read waits for a round of heartbeats."""
         return 0.0
 
 
 class _WithoutCommitRule(Replication):
+    @override
     def advance_commit_index(self) -> None:
         """Commit whatever a quorum has, even an entry from an earlier term. Figure 8 shows why this is unsafe."""
         self.commit_index = max(self.commit_index, self.quorum_index)
@@ -54,17 +56,20 @@ class _WithoutCommitRule(Replication):
 class _WithoutCheckQuorum(Replication):
     _explained_at = -inf
 
+    @override
     def _on_quorum_lost(self) -> None:
         """Keep leading, as in the Raft paper."""
         if self._clock() > self._explained_at + self._timeouts.check_quorum:
             self._explained_at = self._clock()
             self._outbox.explain(Reason.QUORUM_NOT_CHECKED)
 
+    @override
     def _on_quorum_stalled(self, stalled: list[str], responding: list[str]) -> None:
         """Keep leading."""
 
 
 class _UnsavedVote(RaftLog):
+    @override
     def save_term_and_vote(self, term: int, voted_for: str | None) -> None:
         if term != self.current_term:
             super().save_term_and_vote(term, None)
@@ -72,6 +77,7 @@ class _UnsavedVote(RaftLog):
 
 
 class _AckBeforeFlush(Replication):
+    @override
     def _respond(self, leader: str, request: AppendEntries, *, success: bool, next_index: int, conflict: bool) -> None:
         with patch.object(self._outbox, "send_after_sync", self._outbox.send_now):
             super()._respond(leader, request, success=success, next_index=next_index, conflict=conflict)
@@ -80,16 +86,19 @@ class _AckBeforeFlush(Replication):
 class _VoteForAnyLog(Election):
     """Treats each candidate's log as equal to its own."""
 
+    @override
     def handle_request_vote(self, candidate: str, request: RequestVote) -> None:
         term, index = self.required_log
         super().handle_request_vote(candidate, replace(request, last_log_term=term, last_log_index=index))
 
+    @override
     def handle_pre_vote(self, sender: str, request: PreVote) -> None:
         term, index = self.required_log
         super().handle_pre_vote(sender, replace(request, last_log_term=term, last_log_index=index))
 
 
 class _StaleMatchIndex(Replication):
+    @override
     def start_leading(self) -> None:
         previous = self.progress
         super().start_leading()
@@ -98,6 +107,7 @@ class _StaleMatchIndex(Replication):
 
 
 class _AppendWithoutCheck(Replication):
+    @override
     def handle_append_entries(self, leader: str, request: AppendEntries) -> None:
         own_term = self._log.term_at(request.prev_log_index)
         super().handle_append_entries(leader, replace(request, prev_log_term=own_term or request.prev_log_term))
@@ -105,11 +115,13 @@ class _AppendWithoutCheck(Replication):
 
 class _ReadWithoutLease(Replication):
     @property
+    @override
     def lease_expiry(self) -> float:
         return inf
 
 
 class _TwoMembershipChanges(Proposals):
+    @override
     def _prepare_configuration_change(self, proposal: Proposal, change: ConfigurationChange) -> bool:
         """Make the latest configuration look committed."""
         with patch.object(self._log, "_configurations", [replace(self._log.configuration, index=0)]):
@@ -117,6 +129,7 @@ class _TwoMembershipChanges(Proposals):
 
 
 class _EarlyMembershipChange(Proposals):
+    @override
     def _prepare_configuration_change(self, proposal: Proposal, change: ConfigurationChange) -> bool:
         with patch.object(Replication, "has_committed_in_term", True):
             return super()._prepare_configuration_change(proposal, change)

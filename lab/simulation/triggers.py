@@ -4,15 +4,13 @@ An event occurs in the middle of a callback, which cannot be interrupted. So the
 effect on others: it sends nothing and commits nothing. If it is then killed, its held messages are never sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from contextvars import Context, copy_context
 from math import inf
-from typing import Any
+from typing import Any, override
 
 from ...storage.raft.consensus.raft import AppendEntriesDelayed
 from ...storage.raft.consensus.replication import Replication
@@ -89,6 +87,7 @@ class _WatchedReplication(Replication):
     raft: WatchedRaft
     _announced = 0, 0  # the term and index of the last "is about to commit"
 
+    @override
     def advance_commit_index(self) -> None:
         """Let the real rule choose the commit index, but postpone the change while the node is held."""
         raft, previous = self.raft, self.commit_index
@@ -132,18 +131,21 @@ class WatchedRaft(TracedRaft):
             for name in sorted(message_types(message)):
                 self.triggers.notice(self, f"sends {name}", f" to {peer}")
 
+    @override
     def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
         if not isinstance(message, AppendEntriesDelayed):
             for name in sorted(message_types(message)):
                 self.triggers.notice(self, f"receives {name}", f" from {sender}")
         return super().step(sender, message)
 
+    @override
     def begin_cycle(self) -> None:
         configuration = self.log.configuration
         super().begin_cycle()
         if self.log.configuration is not configuration:  # its AppendEntries still wait for the disk
             self.triggers.notice(self, "appends a configuration")
 
+    @override
     def commit(self) -> list[Update]:
         term = self.term
         updates = super().commit()
@@ -151,10 +153,12 @@ class WatchedRaft(TracedRaft):
             self.triggers.notice(self, "becomes candidate")
         return updates
 
+    @override
     def _on_elected(self) -> None:
         super()._on_elected()
         self.triggers.notice(self, "becomes leader")
 
+    @override
     def _on_leadership_lost(self) -> None:
         super()._on_leadership_lost()
         self.triggers.notice(self, "steps down")

@@ -1,7 +1,5 @@
 """Connections between simulated nodes: a ``Network``, and a ``Transport`` for each node."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque

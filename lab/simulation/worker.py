@@ -1,11 +1,10 @@
 """Worker threads in simulated time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import override
 
 from ...storage.raft.worker import Task, Worker
 
@@ -58,11 +57,13 @@ class SimulatedWorker(Worker):
         self._loop = stopwatch.loop
         self._jobs: deque[_Job] = deque()
 
+    @override
     def submit(self, task: Task) -> asyncio.Future[object]:
         future: asyncio.Future[object] = self._loop.create_future()
         self._add(_Job(task, future))
         return future
 
+    @override
     def submit_detached(self, task: Task) -> None:
         self._add(_Job(task, None))
 
@@ -77,6 +78,7 @@ class SimulatedWorker(Worker):
         if self._jobs:
             self._execute(self._jobs[0])
 
+    @override
     def stop(self) -> None:
         self.run_ahead()
 

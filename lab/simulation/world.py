@@ -1,7 +1,5 @@
 """Runs experiments on simulated nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

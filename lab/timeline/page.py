@@ -1,7 +1,5 @@
 """Writes the HTML timeline of a run."""
 
-from __future__ import annotations
-
 import html
 import json
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The rules of the Raft paper, paraphrased."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 PAPER = "https://raft.github.io/raft.pdf"

@@ -4,8 +4,6 @@
 server implements for them. Durations are in nanoseconds, and fields named ``data`` or ``internal_data`` hold JSON.
 """
 
-from __future__ import annotations
-
 from ...framework.formats.protobuf import Message
 
 _NANOSECONDS_PER_SECOND = 10**9

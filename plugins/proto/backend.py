@@ -1,7 +1,5 @@
 """The service of secrets engines and auth methods."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
 

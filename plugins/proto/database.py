@@ -1,7 +1,5 @@
 """The service of database plugins, in version 5 of the SDK's interface."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ...framework.formats.protobuf import Empty, Message, Timestamp, field

@@ -1,7 +1,5 @@
 """The services that every plugin has, mostly from HashiCorp's go-plugin library."""
 
-from __future__ import annotations
-
 from ...framework.formats.protobuf import Empty, Message, field
 from . import Method
 

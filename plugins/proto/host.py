@@ -1,7 +1,5 @@
 """The services that the server offers to the plugin of a mount: storage, the system view, and events."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ...framework.formats.protobuf import Empty, Message, field

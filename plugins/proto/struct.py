@@ -4,8 +4,6 @@ Nested objects and arrays are decoded one level at a time. The library's own ``S
 nesting for each level of JSON, and so would reject settings that the API accepts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

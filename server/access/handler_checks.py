@@ -1,7 +1,5 @@
 """Policy checks that only a handler can make, because they depend on parameters or stored data."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

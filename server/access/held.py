@@ -4,8 +4,6 @@ The tokens of the copy are its own, so they are revoked anyway. Many routes do t
 leases. The tokens that have leases are therefore collected for the whole request, and checked at its end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The server interface that this package uses. The CLI implements it over HTTP, and the server in process."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -4,8 +4,6 @@ New engines therefore need no entry here. The tables list only exceptions to the
 ``FOLDER/NAME``, where they can be read, written and deleted, and settings are at paths that contain ``config``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Applies a plan to a server. Grants wait for a failed change that was meant to restrict the access they give."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

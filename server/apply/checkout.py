@@ -1,7 +1,5 @@
 """Detects that the files in a directory are being replaced, so that some may be temporarily missing."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Compares desired values with a server's, which may be normalized: ``1h`` to 3600, or ``b,a`` to a list."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

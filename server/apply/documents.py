@@ -1,12 +1,10 @@
 """Parses the formats of declarative configuration files: HCL, YAML and JSON."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, override
 
 import yaml
 
@@ -62,7 +60,8 @@ class Loader(yaml.CSafeLoader):
         super().__init__(text)
         self._name, self._warn = name, warn
 
-    def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
+    @override
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> str:
         tag: str = super().resolve(kind, value, implicit)
         if value in _BOOLEAN_LOOKALIKES and implicit[0]:
             return _AMBIGUOUS_TAG
@@ -78,6 +77,7 @@ class Loader(yaml.CSafeLoader):
         )
         return str(node.value)
 
+    @override
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         """Construct a mapping with string keys. Duplicate keys are rejected, unless they come from a merge (``<<``)."""
         self.flatten_mapping(node)
@@ -111,6 +111,7 @@ class Dumper(yaml.CSafeDumper):
         for first in {*yaml.SafeDumper.yaml_implicit_resolvers, *Loader.yaml_implicit_resolvers}
     }
 
+    @override
     def ignore_aliases(self, data: Any) -> bool:
         return True
 

@@ -1,7 +1,5 @@
 """The parsed configuration: server objects, each given by the path and fields that ``caveau write`` would take."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from typing import Any

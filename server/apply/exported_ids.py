@@ -3,8 +3,6 @@
 An ID that no reference can replace stays as it is, with a warning.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

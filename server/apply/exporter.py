@@ -1,7 +1,5 @@
 """Exports a running server as declarative configuration files: the reverse of `applier`."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

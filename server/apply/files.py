@@ -7,8 +7,6 @@ A file whose extension differs only in letter case, such as ``home.YAML``, is re
 directories may contain such files, and applying them unannounced could grant access or delete objects.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence

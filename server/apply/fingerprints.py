@@ -4,8 +4,6 @@ The server stores only a keyed hash of each value (see ``sys/applied``). This de
 files, and avoids rewriting one that has not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

@@ -1,9 +1,7 @@
 """Entities, groups and their grants. Files identify them by name, even if no request path can contain that name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, override
 
 from .api import Api, ApiError
 from .entry import Data
@@ -18,12 +16,15 @@ class IdentityResource(Resource):
         self._location = location
 
     @property
+    @override
     def api_path(self) -> str:
         return self._location
 
+    @override
     async def read(self) -> Data | None:
         return await super().read() if self._location else None
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         if self._location:
             await super().write(fields, actual)
@@ -36,6 +37,7 @@ class IdentityResource(Resource):
 class EntityResource(IdentityResource):
     """An entity. Deleting it only makes its tokens invalid, so they are revoked first, together with their leases."""
 
+    @override
     async def delete(self) -> None:
         """Revoke all sessions of the entity, and then delete it. The revocation is skipped if the server does not
         support it or denies it.
@@ -55,5 +57,6 @@ class GrantsResource(IdentityResource):
 
     is_fully_readable = True
 
+    @override
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         return [] if fields.get("grants") == actual["grants"] else ["grants"]

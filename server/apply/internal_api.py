@@ -1,11 +1,9 @@
 """Requests from the server to itself. Like all requests, they need a token and are recorded in the audit log."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final
+from typing import Any, Final, override
 
 import orjson
 
@@ -32,21 +30,26 @@ class InternalApi(Api):
         self._token = token
         self._namespace = namespace
 
+    @override
     async def read(self, path: str) -> dict[str, Any] | None:
         return await self._request("read", path, {})
 
+    @override
     async def list(self, path: str) -> Mapping[str, Any]:
         """List ``path``, and return a mapping from each key to its ``key_info``, which is empty if there is none."""
         data = await self._request("list", f"{path}/", {}) or {}
         infos = data.get("key_info") or {}
         return {key: infos.get(key) or {} for key in data.get("keys") or ()}
 
+    @override
     async def write(self, path: str, data: Mapping[str, Any]) -> dict[str, Any]:
         return await self._request("update", path, data) or {}
 
+    @override
     async def delete(self, path: str) -> None:
         await self._request("delete", path, {})
 
+    @override
     async def openapi(self) -> Mapping[str, Any]:
         return await self._request("read", "sys/internal/specs/openapi", {}) or {}
 

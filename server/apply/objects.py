@@ -3,11 +3,9 @@
 Most objects can be written in the form in which they are read (``Resource``). The subclasses handle the others.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, override
 
 from ...framework.routes import Loss
 from .api import Api, ApiError
@@ -105,9 +103,11 @@ class PolicyResource(Resource):
     """An ACL policy, at either of its two paths."""
 
     @property
+    @override
     def key(self) -> str:
         return canonical_policy_path(self.path)
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Write the policy. With ``cas_required``, raises ApiError if it has changed since it was read."""
         current = actual or {}
@@ -119,6 +119,7 @@ class PolicyResource(Resource):
 class SecretMetadataResource(Resource):
     """The metadata of a KV v2 secret."""
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Write the metadata. With ``metadata_cas_required``, raises ApiError if it has changed since it was read."""
         current = actual or {}
@@ -135,6 +136,7 @@ def canonical_policy_path(path: str) -> str:
 class NestedConfigResource(Resource):
     """Settings that are read through their parent object, such as ``transit/keys/NAME/config``."""
 
+    @override
     async def read(self) -> Data | None:
         return await self.api.read(self.path.rpartition("/")[0])
 
@@ -151,13 +153,16 @@ class SecretResource(Resource):
         self._version = 0  # the version last read, for check-and-set
 
     @property
+    @override
     def api_path(self) -> str:
         return f"{self._mount}/data{self.path.removeprefix(self._mount)}" if self._is_versioned else self.name
 
     @property
+    @override
     def key(self) -> str:
         return self.api_path
 
+    @override
     async def read(self) -> Data | None:
         """Return the secret's fields, or None if it does not exist or is deleted. For KV version 2, also record its
         current version.
@@ -169,6 +174,7 @@ class SecretResource(Resource):
         data: Data | None = response.get("data")  # None if this version is deleted
         return data
 
+    @override
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         """Return the sorted names of the fields that a write would add, change or remove. ``fields`` is the declared
         secret, and ``actual`` the one on the server.
@@ -177,6 +183,7 @@ class SecretResource(Resource):
             name for name in sorted({*fields, *actual}) if name not in actual or fields.get(name, ...) != actual[name]
         ]
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Write the secret. In KV v2, raises ApiError if the secret has changed since it was read."""
         versioned = {"data": fields, "options": {"cas": self._version}}
@@ -188,6 +195,7 @@ class MountResource(Resource):
 
     _ALIASES: Final = {"kv-v2": ("kv", "2"), "kv-v1": ("kv", "1"), "generic": ("kv", "1")}
 
+    @override
     async def deletion_loss(self, description: ApiSchema) -> Loss:
         """Return what is lost if the mount is disabled. A server with ``keep_deleted_for`` can restore its data."""
         if self.path.startswith("sys/audit/"):
@@ -199,6 +207,7 @@ class MountResource(Resource):
             return "data"
         return "details" if actual.get("keep_deleted_for") else "data"
 
+    @override
     async def read(self) -> Data | None:
         """Return this mount's entry in the server's mount table, or None. A KV mount always has the type ``kv`` and an
         explicit version.
@@ -219,6 +228,7 @@ class MountResource(Resource):
             desired |= {"type": kind[0], "options": {"version": kind[1], **desired["options"]}}
         return desired
 
+    @override
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         """Return the names of the declared ``fields`` that differ from the ``actual`` mount. In nested settings such as
         ``config``, only the declared keys are compared.
@@ -232,6 +242,7 @@ class MountResource(Resource):
                 changed.append(name)
         return changed
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Enable the mount, tune it, or replace it if it is an audit device. Raises ApiError if its type differs."""
         if actual is None:
@@ -296,14 +307,17 @@ class GeneratedIdResource(Resource):
         )
 
     @property
+    @override
     def name(self) -> str:
         return self.display_name(self.path, self.identifying_fields)
 
     @property
+    @override
     def api_path(self) -> str:
         return f"{self._folder}/{self._id}"
 
     @property
+    @override
     def key(self) -> str:
         """The path with the ID, because aliases on different mounts can have the same name."""
         return self.api_path if self._id else self.name
@@ -320,6 +334,7 @@ class GeneratedIdResource(Resource):
     def display_name(cls, path: str, fields: Mapping[str, Any]) -> str:
         return f"{path} {fields.get(cls.FOLDERS[path][1][0])}" if path in cls.FOLDERS else path
 
+    @override
     async def read(self) -> Data | None:
         """Return the object's data, or None if it does not exist or its ID is unknown. An identifying field that the
         server omits is filled in from ``name``.
@@ -327,6 +342,7 @@ class GeneratedIdResource(Resource):
         data = await self.api.read(self.api_path) if self._id else None
         return data and {**data, **{name: data.get(name, data.get("name")) for name in self._keys}}
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Update the object if its ID is known. Otherwise, create it and record the ID that the server generates."""
         preserved = preserved_fields(self._generic_path, fields, actual)
@@ -351,6 +367,7 @@ class CreateOnceResource(Resource):
         super().__init__(api, path)
         self._read_path = read_path
 
+    @override
     async def read(self) -> Data | None:
         """Return the data at ``read_path``, or None if the object has not been created yet."""
         try:
@@ -360,6 +377,7 @@ class CreateOnceResource(Resource):
                 return None
             raise
 
+    @override
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         return []
 

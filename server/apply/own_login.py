@@ -1,7 +1,5 @@
 """Finds the objects that the caller of ``apply`` logs in with. Deleting one could lock out the only administrator."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds objects that exist below the paths in ``owns`` but are not declared in any file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from typing import Any, Final

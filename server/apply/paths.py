@@ -5,8 +5,6 @@ a reference. Files therefore write such a path as a JSON string, and entities an
 by their IDs.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

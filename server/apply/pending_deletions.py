@@ -5,8 +5,6 @@ after a grace period, and one whose data would be lost is left to an operator. A
 such as a policy, is deleted immediately.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

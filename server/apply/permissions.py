@@ -1,11 +1,9 @@
 """Runs the permission tests in the configuration files against the policies as they will be after applying."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, override
 
 from ...common.clock import system_time
 from ...common.errors import CaveauError
@@ -30,12 +28,15 @@ _USAGE_HINT: Final = "a test has the form ann: {can: {read: shop/db}, cannot: {d
 class EmptyServer(Api):
     """Stands in for the server when only the files are tested."""
 
+    @override
     async def read(self, path: str) -> Data | None:
         return None
 
+    @override
     async def list(self, path: str) -> Mapping[str, Any]:
         return {}
 
+    @override
     async def openapi(self) -> Mapping[str, Any]:
         return {}
 

@@ -1,14 +1,12 @@
 """Computes the changes that reconcile a server with the configuration files, and the order in which to make them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import field
 from graphlib import CycleError, TopologicalSorter
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, override
 
 from ...common.records import record_class
 from ...framework.routes import Loss
@@ -56,6 +54,7 @@ class Problem:
     origin: str
     reason: str
 
+    @override
     def __str__(self) -> str:
         return f"{self.name} ({self.origin}): {self.reason}" if self.origin else f"{self.name}: {self.reason}"
 

@@ -4,8 +4,6 @@
 consists of exactly one reference, the value keeps its type. An object's path may be quoted (see ``paths``).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any

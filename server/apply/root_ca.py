@@ -1,9 +1,7 @@
 """Reconciles a declared root CA with the issuers that a PKI mount already has."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, override
 
 from ...common.clock import system_time
 from .api import Api, ApiError
@@ -30,6 +28,7 @@ class RootCaResource(CreateOnceResource):
         super().__init__(api, path, f"{mount}/issuer/{fields['issuer_name']}")
         self._mount, self._fields, self._claims = mount, fields, claims
 
+    @override
     async def read(self) -> Data | None:
         return await super().read() or await self._find_unnamed_issuer()
 
@@ -58,10 +57,12 @@ class RootCaResource(CreateOnceResource):
                 return issuer
         return None
 
+    @override
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         # An issuer that was read by its ID or as "default" is not one that _find_unnamed_issuer chose.
         return ["issuer_name"] if not actual.get("issuer_name") and actual.get("issuer_id") in self._claims else []
 
+    @override
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Generate the CA, or name the existing issuer ``actual`` and keep its other settings."""
         if actual is None:

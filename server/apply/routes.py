@@ -5,8 +5,6 @@ write-only values that it has set, such as passwords. The server stores only a k
 detect that a value has changed in the files, but nobody can read it back.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets

@@ -1,7 +1,5 @@
 """A cached view of a server: its mounts, and the objects that the configuration files refer to."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

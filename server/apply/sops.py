@@ -1,7 +1,5 @@
 """Encrypts and decrypts files with the ``sops`` binary, which finds its keys in the environment."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fields that an engine returns in another form than it accepts, or resets if a write omits them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from typing import Any, Final

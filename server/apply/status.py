@@ -1,8 +1,6 @@
 """The status of a watched directory: how the server differs from its files."""
 
-from __future__ import annotations
-
-from typing import Any, Literal
+from typing import Any, Literal, override
 
 from ...common.clock import optional_rfc3339, rfc3339
 from ...common.records import record_class
@@ -21,6 +19,7 @@ class DeferredDeletion:
     def to_dict(self) -> dict[str, str]:
         return {"name": self.name, "deleted_after": optional_rfc3339(int(self.until)), "reason": self.reason}
 
+    @override
     def __str__(self) -> str:
         return f"{self.name}: {self.reason or f'it will be deleted after {rfc3339(int(self.until))}'}"
 

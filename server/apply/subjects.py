@@ -1,7 +1,5 @@
 """Resolves the subject of a permission test from the files: its policies, its grants, and its identity."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ Symlinks within the directory are followed, because Kubernetes mounts a ConfigMa
 subdirectory.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

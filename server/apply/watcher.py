@@ -1,7 +1,5 @@
 """Watches a directory of declarative configuration, such as a Git checkout that another process keeps up to date."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -1,12 +1,10 @@
 """Formats for batches of entries that are sent to a collector."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import re
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, override
 
 import orjson
 
@@ -53,6 +51,7 @@ class JsonLinesBatch:
 class SplunkBatch(JsonLinesBatch):
     """A batch in the format of Splunk's HTTP Event Collector."""
 
+    @override
     def body(self) -> bytes:
         """Return the HTTP request body, with each pending entry wrapped in a Splunk event."""
         return b"".join(
@@ -72,9 +71,11 @@ class ElasticsearchBatch(JsonLinesBatch):
         super().__init__(entries)
         self._rejections: dict[bytes, str] = {}  # entries that are sent as text, with the reason
 
+    @override
     def body(self) -> bytes:
         return b"".join([_format_create_action(entry, self._rejections.get(entry)) for entry in self.pending])
 
+    @override
     def handle_response(self, response: bytes) -> str:
         """Process a bulk response, keeping only the failed entries pending. Returns the reason to back off before a
         retry, or an empty string.

@@ -4,8 +4,6 @@ The response is sent as soon as one device has recorded the request's entries. T
 too, but requests do not wait for them. A slow device may lose entries, which is counted and logged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Each device has a thread, because even a write to the page cache blocks while the disk hangs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import queue

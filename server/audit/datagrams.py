@@ -4,15 +4,13 @@ Each part starts with ``part 2/3 of <SHA-256 of the entry>: ``. Without these pr
 the entry.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib
 import socket
 from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, override
 
 from ...common.errors import InvalidRequest
 from .device import Device
@@ -44,6 +42,7 @@ class SocketDeviceBase(Device):
                 errors.append(error)
         raise errors[0]
 
+    @override
     def close(self) -> None:
         """Close the socket if it is open, ignoring errors."""
         if self._socket is not None:

@@ -1,9 +1,7 @@
 """The interface of audit devices, which are entry points in the group ``caveau.audit``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Protocol
+from typing import Protocol, override
 
 from .options import Options
 
@@ -40,6 +38,7 @@ class UnusableDevice(Device):
     def __init__(self, reason: str) -> None:
         self._reason = reason
 
+    @override
     def start_networking(self, entries: Sequence[bytes] = ()) -> None:
         raise OSError(self._reason)
 

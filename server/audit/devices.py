@@ -1,7 +1,5 @@
 """The table of a server's audit devices: loading, enabling and disabling them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

@@ -1,7 +1,5 @@
 """Formats audit entries in Vault's format, applying the options of a device."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """``file``: writes entries as lines to a file, which is rotated by size or age."""
 
-from __future__ import annotations
-
 import logging
 import os
 import stat
@@ -9,7 +7,7 @@ import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, Self
+from typing import Final, Self, override
 
 from ...common.errors import InvalidRequest
 from ...common.host.paths import is_file
@@ -181,6 +179,7 @@ def _has_partial_last_line(path: Path) -> bool:
 class StandardOutput(Device):
     """``file_path = "stdout"``, for containers whose output is collected."""
 
+    @override
     def write(self, entries: Sequence[bytes]) -> None:
         """Write the audit entries to standard output and flush it."""
         sys.stdout.buffer.write(b"".join(entries))
@@ -190,4 +189,5 @@ class StandardOutput(Device):
 class Discard(StandardOutput):
     """``file_path = "discard"`` drops all entries, to measure the cost of auditing."""
 
+    @override
     def write(self, entries: Sequence[bytes]) -> None: ...

@@ -1,7 +1,5 @@
 """HMAC-SHA256 (RFC 2104) for sensitive values in audit entries, with the salt of the device."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from datetime import date

@@ -1,7 +1,5 @@
 """``http``: sends batches of entries to a collector, as JSON lines or in Splunk's or Elasticsearch's format."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import ssl

@@ -1,7 +1,5 @@
 """The format ``jsonx``: JSON as XML, with the elements that Vault writes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The options of an audit device: strings that are read by name. Unknown options are ignored, with a warning."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 

@@ -3,8 +3,6 @@
 Old entries are rarely read, and would displace files that are in use. They also count as a container's memory.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

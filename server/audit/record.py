@@ -1,7 +1,5 @@
 """Collects the audit data of a request on its way through the pipeline."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 

@@ -1,7 +1,5 @@
 """Summarizes floods of requests that have no valid token and are refused before they have changed or tried anything."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

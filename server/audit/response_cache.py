@@ -1,7 +1,5 @@
 """Caches the hashed data of responses, because most reads and lists repeat earlier ones."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from typing import Any, Final

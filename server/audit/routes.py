@@ -1,7 +1,5 @@
 """``sys/audit``, ``sys/audit-hash`` and ``sys/config/auditing``: the audit devices."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import field

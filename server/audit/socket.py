@@ -1,10 +1,8 @@
 """``socket``: sends entries as lines over TCP or a Unix socket, or as datagrams over UDP."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Sequence
-from typing import Self
+from typing import Self, override
 
 from ...common.errors import InvalidRequest
 from ...framework.clients.dialing import connect_blocking
@@ -35,6 +33,7 @@ class SocketDevice(datagrams.SocketDeviceBase):
             host_and_port(address)
         return cls(kind, address, timeout, max_bytes)
 
+    @override
     def start_networking(self) -> None:
         """Connect to the configured address, replacing any existing socket. Raises OSError on failure."""
         self.close()
@@ -47,6 +46,7 @@ class SocketDevice(datagrams.SocketDeviceBase):
             self._socket = connect_blocking(host_and_port(self._address), self._timeout)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
+    @override
     def write(self, entries: Sequence[bytes]) -> None:
         """Send the entries, reconnecting once if the connection has failed. A timeout is not retried."""
         if self._socket is None or self._is_peer_closed(self._socket):

@@ -1,12 +1,10 @@
 """``syslog``: sends entries to the local syslog daemon (RFC 3164, in the variant of its local socket)."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, Self
+from typing import Final, Self, override
 
 from ...common.errors import InvalidRequest
 from ...common.host.paths import exists
@@ -51,6 +49,7 @@ class SyslogDevice(datagrams.SocketDeviceBase):
             )
         return cls(_FACILITIES[facility], tag, address, max_bytes)
 
+    @override
     def start_networking(self) -> None:
         """Connect to the Unix socket of the syslog daemon, trying datagram mode and then stream mode. Without a
         configured address, use the first default socket that exists.
@@ -61,6 +60,7 @@ class SyslogDevice(datagrams.SocketDeviceBase):
             [(socket.AF_UNIX, kind, address) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)], _TIMEOUT_SECONDS
         )
 
+    @override
     def write(self, entries: Sequence[bytes]) -> None:
         """Send each entry to syslog, connecting first if necessary. After a socket error other than a timeout,
         reconnect and retry the entry once.

@@ -5,10 +5,8 @@ clock. After a large change, nothing tells whether the old offset or the new one
 That has two effects: ``earliest`` postpones cleanup, and ``latest`` keeps expired tokens expired.
 """
 
-from __future__ import annotations
-
 import logging
-from typing import Final
+from typing import Final, override
 
 from ...common.clock import JUMP_SECONDS, Clock, SystemClock, rfc3339
 from ...common.records import record_class
@@ -50,24 +48,30 @@ class ServerClock(Clock):
         self._confirmed_offset = float("inf")
         self._has_record = self._expects_time_sync = False
 
+    @override
     def time(self) -> float:
         return self._read()[0]
 
+    @override
     def monotonic(self) -> float:
         return self._system.monotonic()
 
+    @override
     def earliest(self) -> float:
         return min(self._read())
 
+    @override
     def latest(self) -> float:
         # The trusted time stops at the setback. A token that expired by it later would be valid again after the doubt.
         return max(self.time(), self.set_back_from, self._ahead_since)
 
+    @override
     def doubt(self) -> float:
         now, trusted = self._read()
         return max(now - trusted, 0.0)
 
     @property
+    @override
     def is_in_doubt(self) -> bool:
         now, trusted = self._read()
         return now != trusted

@@ -3,8 +3,6 @@
 The record is added to other commits, so an idle server writes nothing unless its clock jumps.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

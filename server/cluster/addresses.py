@@ -4,8 +4,6 @@ A member that has moved still works, because it connects to the others. But two 
 which nobody would notice until they have to elect a leader.
 """
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 

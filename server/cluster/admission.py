@@ -4,8 +4,6 @@ A challenge can be answered once, within ten minutes and until the keys are repl
 within its TTL. The new member gets a certificate for a key that it generated itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

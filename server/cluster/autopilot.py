@@ -4,12 +4,10 @@ A new node is promoted to voter once it has been healthy for a while. If ``clean
 has been unreachable for a long time is removed.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, override
 
 from ...common.errors import CaveauError, InvalidRequest
 from ...common.records import record_class
@@ -48,6 +46,7 @@ class AutopilotSettings(Settings):
         float, Field("How long a node must be healthy before it is promoted to voter.", SECONDS)
     ] = 10.0
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a limit is negative, or if dead server cleanup is enabled with a ``min_quorum`` below
         3.

@@ -12,8 +12,6 @@ with old"). Nodes send that certificate along with their own, so that nodes that
 that know the new CA still trust the old one. So the nodes need not switch at the same time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import ssl

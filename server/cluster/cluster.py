@@ -1,13 +1,11 @@
 """The interface between a Raft cluster and the rest of the server: ``Core.raft``, if the store is raft."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Protocol, override
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -82,6 +80,7 @@ class Cluster(ClusterNode):
         self._ticks_without_quorum = 0  # consecutive ticks without a quorum of reachable voters
         self._renew_lock = asyncio.Lock()  # so that the certificate from the newest CA stays in use
 
+    @override
     def missing_voters(self) -> tuple[Server, ...]:
         """Return the unreachable voters if there is no quorum without them, and otherwise an empty tuple."""
         status = self.engine.status
@@ -123,6 +122,7 @@ class Cluster(ClusterNode):
         """Store whether autopilot must keep the node a non-voter."""
         await self.write({NODE_PREFIX + node: replace(await self.read_member_record(node), non_voter=non_voter).dump()})
 
+    @override
     async def step_down(self) -> None:
         """Transfer leadership if this node is the leader and there are other voters. Raises MembershipRefused."""
         if self.engine.is_leader and len(self.engine.status.configuration.voters) > 1:
@@ -151,6 +151,7 @@ class Cluster(ClusterNode):
         if member is not None and self.disk_id and member.disk_id != self.disk_id:
             await self.engine.record_disk_id(member, self.disk_id)
 
+    @override
     def _reported_state(self) -> dict[str, Any]:
         return super()._reported_state() | {
             SEALED_FIELD: self._seal.sealed,
@@ -168,6 +169,7 @@ class Cluster(ClusterNode):
 
     # Replacing the root key
 
+    @override
     async def handover_keys(self) -> Mapping[str, bytes]:
         return await self.reports.handover_keys()
 
@@ -228,6 +230,7 @@ class Cluster(ClusterNode):
 
     # Process startup and shutdown
 
+    @override
     def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: AuditUnseal) -> None:
         """Connect the cluster to the rest of the server. Call this first. For ``audit_unseal``, see ``PeerUnseal``."""
         self._seal, seal.root_key.handover_keys = seal, self.handover_keys
@@ -237,6 +240,7 @@ class Cluster(ClusterNode):
         self.joining = Joiner(self, seal)
         self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.has_peer_unseal else None
 
+    @override
     async def start(self) -> None:
         """Start joining a cluster if ``retry_join`` is configured and this node is not a member yet.
 
@@ -249,6 +253,7 @@ class Cluster(ClusterNode):
         if settings.retry_join and not self.joining.is_member:
             self.joining.start_retry_join(*settings.retry_join, non_voter=settings.non_voter)
 
+    @override
     async def bootstrap(self) -> None:
         """Bootstrap a single-node cluster, unless this node is already a member of one. Raises InvalidRequest if a join
         is in progress.
@@ -260,6 +265,7 @@ class Cluster(ClusterNode):
         await self.joining.close()
         await self.store.bootstrap(self.address)
 
+    @override
     async def close(self) -> None:
         """Stop the background tasks and close the cluster port. Close the store first, because it needs the cluster's
         connections to shut down.
@@ -273,6 +279,7 @@ class Cluster(ClusterNode):
 
     # Unsealing and sealing
 
+    @override
     async def post_unseal(self, barrier: Barrier) -> None:
         """Start participating in the cluster after the node is unsealed. Raises StoreError, or Unavailable if this node
         was removed.
@@ -289,6 +296,7 @@ class Cluster(ClusterNode):
         self._tasks.spawn(self._maintenance_loop())
         self._tasks.spawn(self._key_maintenance_loop())
 
+    @override
     async def pre_seal(self) -> None:
         """Transfer leadership and disconnect before the node is sealed, because a sealed node has no keys and thus no
         certificate.
@@ -311,6 +319,7 @@ class Cluster(ClusterNode):
         self.port.serve()
         await self.store.gate.unlock()
 
+    @override
     async def set_credentials(self, credentials: Credentials) -> None:
         """Use ``credentials`` for all new connections between nodes."""
         await super().set_credentials(credentials)
@@ -420,6 +429,7 @@ class Cluster(ClusterNode):
 
     # Events from the engine
 
+    @override
     def on_leader_ready(self, term: int) -> None:
         """Record the time at which this node became the leader, reset autopilot, and hand over if it is sealed."""
         super().on_leader_ready(term)
@@ -427,15 +437,18 @@ class Cluster(ClusterNode):
         if not self.engine.is_sole_voter and self._seal.sealed:
             self._handover_tasks.spawn(self._hand_over_while_sealed(term))
 
+    @override
     def on_follower(self, term: int, leader: Server | None) -> None:
         """Mark this node as not active. If it was the leader, record how long it led in the metrics."""
         if self.active_since:
             self.metrics.leadership_lost.observe(self.clock.time() - self.active_since)
         super().on_follower(term, leader)
 
+    @override
     def on_configuration_change(self, configuration: Configuration) -> None:
         self.store.transport.set_dropped_disks(configuration.dropped_disks)
 
+    @override
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         """React to replicated writes to ``keys`` (None means any key): signal the state change, and mark the cluster CA
         or this node's peer unseal data for reloading if they are affected.

@@ -4,8 +4,6 @@ Every second, the commit traces that the driver still holds (a few hundred) are 
 sample. Vault has fewer phases. Its metric names are emitted too, because dashboards and alerts use them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from ...framework.metrics import Metrics, Value, value

@@ -1,7 +1,5 @@
 """Read consistency: responses are linearizable by default, or as recent as the index that the client requires."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

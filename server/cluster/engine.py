@@ -1,7 +1,5 @@
 """The interface to whatever elects the leader and orders the commits: Raft, or a lease in PostgreSQL."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from ...storage.raft.interface import Listener, Server, Status

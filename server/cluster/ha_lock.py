@@ -3,9 +3,7 @@
 The built-in stores form clusters with unsealed standbys instead (see ``leadership``).
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.errors import Unavailable
 from ...framework import Response
@@ -31,6 +29,7 @@ class HaLock(Role):
         self.active_since = 0.0  # Unix time at which it became active; 0 while it waits
 
     @property
+    @override
     def is_standby(self) -> bool:
         return not self.active_since
 
@@ -39,6 +38,7 @@ class HaLock(Role):
         await self._store.announce(self._server.current.config.api_addr)
         self.active_since = self._clock.time()
 
+    @override
     async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Handle the request if this server holds the lock or it is a public status request. Otherwise, redirect to the
         active server with a 307.

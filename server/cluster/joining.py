@@ -1,7 +1,5 @@
 """The joining node's side of the join protocol: finding a cluster and becoming a member."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -4,8 +4,6 @@ Each node does this after it has loaded a new root key. A marker file names the 
 finished, so that it continues after a crash. The log in memory stays as it is, so no follower needs a snapshot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

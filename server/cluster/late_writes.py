@@ -8,8 +8,6 @@ load balancer keeps its connection open. But a node knows when it was *interrupt
 - As a standby, it was paused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from math import inf
 

@@ -9,8 +9,6 @@ instead of passing it on, because only the node that is connected to the client 
 That node rejects a write that waited for it while the cluster continued (see ``late_writes``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
@@ -18,7 +16,7 @@ from enum import Enum, auto
 from functools import partial
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.errors import (
     CaveauError,
@@ -123,6 +121,7 @@ class Leadership(Role):
         self.failure = self._engine.status.failure
         self._forwarder.serve(cluster)
 
+    @override
     async def step_down(self, waiting_requests: int = 0, wait_for_commits: Wait | None = None) -> None:
         """Transfer leadership after giving in-flight requests time to finish, because they could not commit afterwards.
 
@@ -136,6 +135,7 @@ class Leadership(Role):
             await self._after_draining(partial(self._hand_over, self._cluster, wait_for_commits), waiting_requests)
 
     @property
+    @override
     def must_step_down(self) -> bool:
         return self.has_unreliable_data() and self.is_leader
 
@@ -178,6 +178,7 @@ class Leadership(Role):
             self._transfer.set_result(None)
             self._transfer = None
 
+    @override
     async def shut_down(self) -> None:
         """Prepare for shutdown: try to hand over leadership, and then stop request forwarding."""
         with suppress(CaveauError):
@@ -187,24 +188,29 @@ class Leadership(Role):
             await self._forwarder.close()
 
     @property
+    @override
     def is_leader(self) -> bool:
         return self._engine.is_leader
 
     @property
+    @override
     def is_standby(self) -> bool:
         return self._switcher.is_standby
 
     @property
+    @override
     def removed(self) -> bool:
         return bool(self.failure) and self._engine.status.removed
 
     @property
+    @override
     def is_cut_off(self) -> bool:
         """Whether this node has failed, is stalled, or has had no leader for as long as requests wait for one."""
         if self.failure or (self._cluster is not None and self._cluster.is_stalled):
             return True
         return self._engine.leader is None and monotonic() - self._leaderless_since > _WAIT_TIMEOUT_SECONDS
 
+    @override
     def track_store(self, store: Store) -> None:
         """Keep the cache of ``store`` up to date with replicated writes, and record the leadership epoch in which it is
         loaded. Call this before reading from it.
@@ -214,6 +220,7 @@ class Leadership(Role):
         self.on_configuration_change(self._engine.status.configuration)
         self._reloader.track_store(store)
 
+    @override
     async def serve(self) -> None:
         self._leaderless_since = monotonic() if self._engine.leader is None else inf
         await self._switcher.serve()
@@ -278,6 +285,7 @@ class Leadership(Role):
 
     # Requests
 
+    @override
     async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Handle a request here or forward it to the active node.
 
@@ -426,6 +434,7 @@ class Leadership(Role):
         """
         return Index(self._server.current.cluster["cluster_id"], self._engine.last_applied)
 
+    @override
     async def is_current(self) -> bool:
         """Return whether this node is the leader, may act as such, and has applied all acknowledged writes."""
         return await self._confirm_leadership() and not self.must_step_down
@@ -435,6 +444,7 @@ class Leadership(Role):
             return False
         return self.is_sole_writer or (await self._consistency.wait_until_current() and self._engine.is_leader)
 
+    @override
     async def catch_up(self) -> None:
         with suppress(Unavailable):
             await self._require_current()

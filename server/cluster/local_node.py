@@ -1,7 +1,5 @@
 """The interface through which admission, autopilot, joining, peer unseal and CA rotation use the local node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Protocol

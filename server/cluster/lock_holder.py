@@ -1,8 +1,6 @@
 """The role of a standalone server whose storage lock depends on a connection, as with PostgreSQL."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Protocol, override, runtime_checkable
 
 from ...framework import Response
 from .role import LocalServer, Role
@@ -29,10 +27,12 @@ class LockHolder(Role):
         super().__init__(server)
         self._store = store
 
+    @override
     async def is_current(self) -> bool:
         await self._store.wait_until_locked()
         return True
 
+    @override
     async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         route = self._server.node_local_route(logical_request)
         if route is None or route.auth:

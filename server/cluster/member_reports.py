@@ -1,7 +1,5 @@
 """What the other members of a Raft cluster report about themselves: their seal status, disk ID and handover key."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import suppress

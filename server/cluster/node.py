@@ -4,8 +4,6 @@ A node listens on the cluster port, connects to other nodes with mutual TLS, and
 extends it for Raft, and ``PostgresqlNode`` for PostgreSQL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
@@ -14,7 +12,7 @@ from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, override
 from urllib.parse import urlsplit
 
 import orjson
@@ -335,12 +333,15 @@ class ClusterNode(Listener):
 
     # Events from the engine
 
+    @override
     def on_leader_ready(self, term: int) -> None:
         """Record the time at which this node became the leader."""
         self.active_since = self.clock.time()
 
+    @override
     def on_follower(self, term: int, leader: Server | None) -> None:
         self.active_since = 0.0
 
+    @override
     def on_failure(self, reason: str) -> None:
         self.active_since = 0.0

@@ -8,8 +8,6 @@ Anyone who has a copy of the file and can reach the cluster can get the root key
 node is removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from base64 import b64decode, b64encode

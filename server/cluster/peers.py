@@ -5,8 +5,6 @@ starts and finds the file in its directory, it applies the file and removes it. 
 but first checks which node has the newest log.
 """
 
-from __future__ import annotations
-
 import logging
 from pathlib import Path
 

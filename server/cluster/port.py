@@ -3,15 +3,13 @@
 In a one-shot query, the connection itself is the request: the peer responds with JSON and closes it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
 import socket
 import ssl
 from collections.abc import Callable, Sequence
-from typing import cast
+from typing import cast, override
 
 from ...common.records import record_class
 from ...framework.concurrency import tasks
@@ -54,6 +52,7 @@ class CallbackProtocol(asyncio.Protocol):
     def __init__(self, callback: Callable[[asyncio.Transport], None]) -> None:
         self._callback = callback
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._callback(cast(asyncio.Transport, transport))
 

@@ -7,15 +7,13 @@ Anyone who can write to the tables can change the cluster's rows. Clients send t
 are redirected, so each node authenticates its addresses with the root key.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import logging
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, fields, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 from urllib.parse import urlsplit
 
 import orjson
@@ -68,6 +66,7 @@ class PostgresqlNode(ClusterNode):
 
     # Process startup
 
+    @override
     def bind(self) -> None:
         """Bind the cluster port. A node without one can still lead, and the standbys then redirect clients to it.
 
@@ -90,11 +89,13 @@ class PostgresqlNode(ClusterNode):
             host = urlsplit(self.config.api_addr).hostname or "127.0.0.1"
         self.address = join_address(host, port)
 
+    @override
     def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: AuditUnseal) -> None:
         self._seal, seal.root_key.handover_keys = seal, self.handover_keys
         self.engine.key_term = lambda: 0 if seal.sealed else seal.barrier.keyring.active
         self._leadership_lost = metrics.timing("core.leadership_lost")
 
+    @override
     async def start(self) -> None:
         """Start the maintenance tasks. With auto-unseal, also wait for another server to initialize the store."""
         if self._tasks:
@@ -125,6 +126,7 @@ class PostgresqlNode(ClusterNode):
 
     # Initializing, unsealing and sealing
 
+    @override
     async def bootstrap(self) -> None:
         """Acquire the lease, which ensures that only one server initializes the store. Call this with the seal's lock
         held. Raises AlreadyInitialized if another server was faster, and Unavailable or StoreError.
@@ -146,6 +148,7 @@ class PostgresqlNode(ClusterNode):
                 "timed out waiting for another server to release its lock on the uninitialized storage"
             ) from None
 
+    @override
     async def post_unseal(self, barrier: Barrier) -> None:
         """Become a member. If there is no leader, wait briefly for the election, so that a lone server is active when
         the unseal request returns.
@@ -159,6 +162,7 @@ class PostgresqlNode(ClusterNode):
                 while not self.engine.is_leader and (self.engine.leader is None or self.engine.leader.id == self.node):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
+    @override
     async def pre_seal(self) -> None:
         """Release the lease and leave the cluster."""
         self._barrier, self._ca_root_key = None, b""
@@ -184,16 +188,19 @@ class PostgresqlNode(ClusterNode):
         claims = orjson.dumps(["addresses of a cluster member", info.id, info.api_addr, info.cluster_addr])
         return hmac.digest(self._ca_root_key, claims, "sha256").hex()
 
+    @override
     async def step_down(self) -> None:
         if self.engine.is_leader:
             await self.engine.transfer_leadership()
 
     # Other members
 
+    @override
     async def members(self) -> tuple[Server, ...]:
         await self.engine.refresh(tick=True)
         return await super().members()
 
+    @override
     async def handover_keys(self) -> Mapping[str, bytes]:
         await self.engine.refresh(tick=True)
         self._remember_handover_keys()
@@ -209,6 +216,7 @@ class PostgresqlNode(ClusterNode):
                 self._handover_keys[member.node] = bytes.fromhex(key)
         self._handover_keys = dict([*self._handover_keys.items()][-_MAX_HANDOVER_KEYS:])
 
+    @override
     def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         """Return the node at the other end of a connection. Its certificate proves that it has the root key."""
         try:
@@ -216,6 +224,7 @@ class PostgresqlNode(ClusterNode):
         except ValueError:
             return None
 
+    @override
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
         """Return a member's node info from its last heartbeat, which works without a connection to the member.
 
@@ -234,10 +243,12 @@ class PostgresqlNode(ClusterNode):
         return None
 
     @property
+    @override
     def is_stalled(self) -> bool:
         return self.engine.is_stalled
 
     @property
+    @override
     def must_redirect(self) -> bool:
         leader = self.engine.leader
         return (
@@ -245,6 +256,7 @@ class PostgresqlNode(ClusterNode):
         )
 
     @property
+    @override
     def receives_changes(self) -> bool:
         return not self.engine.has_exclusive_server
 
@@ -338,6 +350,7 @@ class PostgresqlNode(ClusterNode):
 
     # Events from the engine
 
+    @override
     def on_follower(self, term: int, leader: Server | None) -> None:
         """Mark this node as not active. If it was the leader, record how long it led in the metrics."""
         if self.active_since:

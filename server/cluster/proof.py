@@ -4,8 +4,6 @@ The secret is a challenge that only the seal's key can decrypt, or a join token.
 2104) over its claims. So they can be trusted even if TLS is off or the server's certificate was not verified.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Explains to the operator why nodes reject each other: copies, disks that a recovery has dropped, and other CAs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

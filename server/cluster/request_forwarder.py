@@ -6,8 +6,6 @@ both nodes show the same ID, the leadership term in which the request is valid, 
 knows when stopping a write would lose keys, so it enforces that limit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import math
@@ -17,7 +15,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
@@ -36,7 +34,6 @@ from .standby_routing import READ_OPERATIONS
 if TYPE_CHECKING:
     from .node import ClusterNode
 
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 _CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER = (
     "X-Caveau-Client",
@@ -83,7 +80,9 @@ FORWARDED_LISTENER: Final = forwarded_listener_config(ListenerConfig())
 class LeaderConnector(Protocol):
     """Connects to the process that handles forwarded requests."""
 
-    async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+    async def connect_to_leader[P: asyncio.BaseProtocol](
+        self, protocol: Callable[[], P]
+    ) -> tuple[asyncio.Transport, P]:
         """Connect to the leader. Returns the same as ``loop.create_connection``. Raises OSError and StoreError."""
 
 

@@ -5,8 +5,6 @@
 lose its lock, and ``WorkerRole`` for a worker process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Protocol
 

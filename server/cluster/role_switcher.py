@@ -3,8 +3,6 @@
 The node discards its in-memory state, and reloads the stored data for its new role.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

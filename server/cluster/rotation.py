@@ -9,8 +9,6 @@ leaked keys would decrypt any earlier one. The old CA then only lets the members
 overlap, a crash could leave half of the voters with each CA, and the cluster without a quorum for good.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator

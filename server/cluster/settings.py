@@ -1,7 +1,5 @@
 """The settings in ``storage "raft" { ... }``. Names are as in Vault, durations are in seconds."""
 
-from __future__ import annotations
-
 import errno
 import re
 import uuid

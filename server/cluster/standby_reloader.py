@@ -5,8 +5,6 @@ Settings and objects built from stored data, such as the mount table, are reload
 Requests wait for that reload.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Decides from a request's route whether a standby can handle it or must forward it to the active node."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from ...common.errors import CaveauError, NotFound

@@ -1,14 +1,12 @@
 """``storage "raft"``: the store of a node in a cluster of one or more nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, override
 
 from ...common.errors import StoreError
 from ...common.host.paths import exists
@@ -70,6 +68,7 @@ class ClusterStore(RaftStore):
         """Raise the same errors as ``from_config``, without using the disk."""
         Settings.from_options(options)
 
+    @override
     async def open(self) -> None:
         """Apply ``peers.json``, if present, and open the store.
 

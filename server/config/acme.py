@@ -1,7 +1,5 @@
 """Listeners that request their own certificates: the ``tls_acme_...`` directives."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads the directives of blocks into values, and collects all problems of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Any

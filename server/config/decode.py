@@ -3,10 +3,8 @@
 All problems of a file are reported together. For an unknown name, the message suggests a similar one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from ...common.formats.hcl import Block, HclError, parse
 from . import ignored_directives
@@ -28,8 +26,6 @@ from .model import (
     UserLockoutConfig,
 )
 from .values import FLAG, NATURAL, OPTIONS, TEXT, Headers
-
-T = TypeVar("T")
 
 
 def decode(text: str, source: str) -> dict[str, Any]:
@@ -96,11 +92,11 @@ class _Decoder(BlockReader):
         values |= {name: block for name, block in blocks.items() if block is not None}
         return values | {"notices": tuple(self.notices)}
 
-    def read_blocks(self, key: str, read: Callable[..., T], labels: int = 1) -> tuple[T, ...]:
+    def read_blocks[T](self, key: str, read: Callable[..., T], labels: int = 1) -> tuple[T, ...]:
         """Call ``read`` with the labels, content and line of each block named ``key``, and return the results."""
         return tuple(read(*names, block, line) for names, block, line in self.find_blocks(key, labels))
 
-    def read_single_block(self, key: str, cls: type[T], ignored: ignored_directives.IgnoredDirectives) -> T | None:
+    def read_single_block[T](self, key: str, cls: type[T], ignored: ignored_directives.IgnoredDirectives) -> T | None:
         """Read an unlabelled block that may appear at most once."""
         config = None
         for _, block, line in self.find_blocks(key, 0):

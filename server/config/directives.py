@@ -10,8 +10,6 @@ With ``reloads=True``, SIGHUP applies a change in all processes. That suits sett
 or request, but not those which a listener needs to open its address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import MISSING, Field, field, fields
 from types import MappingProxyType

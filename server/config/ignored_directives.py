@@ -6,8 +6,6 @@ changes the exit status of ``operator diagnose``, so do not raise a directive to
 does not start unless the directive is disabled, because it would accept other clients than the file intends.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 type Level = Literal["debug", "info", "warn", "error"]

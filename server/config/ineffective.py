@@ -1,7 +1,5 @@
 """Log messages about directives that have no effect, or not the configured one."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

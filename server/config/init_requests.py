@@ -1,7 +1,5 @@
 """``initialize`` blocks: requests that a new server executes once, as in OpenBao."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import field

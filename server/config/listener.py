@@ -1,7 +1,5 @@
 """The settings of a listener."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 

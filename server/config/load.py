@@ -1,7 +1,5 @@
 """Reads ``-config`` files and directories, merges them like Vault, and applies environment variables."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """The dataclasses that hold the server's configuration."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import field, replace

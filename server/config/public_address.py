@@ -1,7 +1,5 @@
 """The URL at which people and applications reach the server. It is stored with the data, so snapshots include it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import field

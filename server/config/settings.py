@@ -4,8 +4,6 @@ A setting is loaded when the server is unsealed. Standbys and workers load it ag
 Sealing discards it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from ...framework.storage import ReadView

@@ -4,8 +4,6 @@ Each action is one pipeline. Its first function returns addresses, the next ones
 converts them to text. Only the network interfaces of this machine are examined.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network

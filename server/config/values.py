@@ -4,8 +4,6 @@ A ``Kind`` converts a value from the file (see ``hcl.Value``) to a Python value,
 combines the values of two files. By default the last one is used.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import operator
 import re

@@ -1,7 +1,5 @@
 """Finds other copies of lost entries: in the newest usable snapshot, and in the Raft log."""
 
-from __future__ import annotations
-
 import logging
 import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -14,12 +14,10 @@ Index entries are then derived from their records (see ``links/``).
 See docs/details/repair.md for what this guarantees.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
-from typing import Protocol
+from typing import Protocol, override
 
 from ...common.errors import DamagedEntry, DamagedFile
 from ...framework.repair import RepairResult, Risk
@@ -58,6 +56,7 @@ class UncachedView(ReadView):
     def __init__(self, stored: Ciphertexts, decrypt: Decrypt) -> None:
         self.stored, self.decrypt = stored, decrypt
 
+    @override
     async def get(self, key: str) -> bytes | None:
         entry = await self.stored.get(key)
         value = None if entry is None else decrypt_intact(self.decrypt, key, entry)
@@ -68,6 +67,7 @@ class UncachedView(ReadView):
     def is_intact(self, key: str, ciphertext: bytes) -> bool:
         return decrypt_intact(self.decrypt, key, ciphertext) is not None
 
+    @override
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
         return await self.stored.list(prefix, after, limit)
 

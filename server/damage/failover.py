@@ -1,7 +1,5 @@
 """Keeps a Raft node's damage from its clients: requests wait for the healing, and reads are repeated after it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -5,13 +5,11 @@ the server: the keys to verify a snapshot, a leadership transfer that lets reque
 damage keeps it from loading its data.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.errors import CaveauError, Sealed, StorageDamaged, Unavailable
 from ...framework.concurrency import tasks
@@ -130,6 +128,7 @@ class Healer(Listener):
                     "node. To seal this node, stop its process"
                 )
 
+    @override
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         if keys is None:  # A snapshot has replaced the state machine.
             self._health.clear_damage()

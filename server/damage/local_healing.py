@@ -1,7 +1,5 @@
 """Decides when a running node without other voters heals itself, and reports whether it could."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

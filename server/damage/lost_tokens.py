@@ -1,7 +1,5 @@
 """Revokes what a lost entry says about tokens. An older version, or no entry at all, could undo a revocation."""
 
-from __future__ import annotations
-
 import re
 
 from ...framework.concurrency.cooperative_yield import CooperativeYield

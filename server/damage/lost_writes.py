@@ -1,7 +1,5 @@
 """Raises an alarm if committed writes may have been lost. The alarm stays on until an operator acknowledges it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shlex

@@ -1,7 +1,5 @@
 """Scrubs this node's storage on a schedule, and reports its storage health to the log and the list of problems."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Container, Iterator

@@ -1,7 +1,5 @@
 """Verifies a snapshot file or the storage of a stopped server. Both are only read."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import field

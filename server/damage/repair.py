@@ -1,7 +1,5 @@
 """Runs the repair engine on a running server. Damaged files need ``caveau operator repair`` instead."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import logging

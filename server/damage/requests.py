@@ -1,7 +1,5 @@
 """Lets requests replace a damaged entry, and lets listings skip one. All other requests that read one fail."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import unquote
 

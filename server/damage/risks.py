@@ -1,7 +1,5 @@
 """Determines which entries are secrets or certificates, and which ones the server needs in order to unseal."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

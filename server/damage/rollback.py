@@ -6,8 +6,6 @@ deletion of snapshots. By default, ``sqlite`` storage gives a notice instead, wh
 because test suites reset it in the same way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

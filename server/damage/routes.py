@@ -1,7 +1,5 @@
 """``sys/storage/verify`` and ``sys/storage/repair``: find and repair damage in the storage of this node."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Awaitable, Callable
 from dataclasses import field

@@ -1,7 +1,5 @@
 """Verifies the seal's entries on a running server. They are not encrypted by the barrier, so the scrub skips them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Validates the stored seal configuration, which is plain JSON without a checksum."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

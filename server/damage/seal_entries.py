@@ -1,7 +1,5 @@
 """Checks at startup that the entries for unsealing exist. Without them, a server would look uninitialized."""
 
-from __future__ import annotations
-
 from ...framework.storage import Physical
 from ...storage.encryption.barrier import KEYRING, ROOT
 from ...storage.location import Location, RepairNeeded

@@ -1,7 +1,5 @@
 """Verifies the files outside the storage that the next start needs, and that a running server never reads again."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

@@ -1,7 +1,5 @@
 """``sys/events/subscribe``: event notifications."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Event subscriptions: selecting events, and checking which of them a token may receive."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

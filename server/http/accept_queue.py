@@ -1,7 +1,5 @@
 """Tells when this process has accepted the connections that were waiting in the kernel at some moment."""
 
-from __future__ import annotations
-
 import select
 import socket
 from weakref import WeakSet

@@ -9,8 +9,6 @@ A read reserves memory in the same way before it builds a large response. The fi
 identical pieces are stored and counted once. If responses fill the budget, those that nobody reads are aborted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator

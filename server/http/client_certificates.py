@@ -5,19 +5,15 @@ do this, because it rejects a certificate that it cannot verify. These connectio
 part of the ``ssl.SSLObject`` interface that event loops need. Each request takes 25 microseconds longer.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, override
 
 from cryptography import x509
 from OpenSSL import SSL, crypto
 
 from . import key_exchange
-
-T = TypeVar("T")
 
 _BIO_READ_BYTES = 32 << 10  # larger buffers are slower to allocate
 _RECORD_HEADER_BYTES, _MAX_RECORD_BYTES = 5, 16 << 10  # the maximum applies to the record's content
@@ -71,6 +67,7 @@ class ClientCertificateContext(ssl.SSLContext):
         context.openssl_context = openssl_context
         return context
 
+    @override
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_: Any, **__: Any) -> Any:
         return ClientCertificateConnection(self, incoming, outgoing)
 
@@ -151,7 +148,7 @@ class ClientCertificateConnection:
 
     def compression(self) -> None: ...
 
-    def _call_openssl(self, method: Callable[..., T], *arguments: Any) -> T:
+    def _call_openssl[T](self, method: Callable[..., T], *arguments: Any) -> T:
         """Call a pyOpenSSL method, feeding it more records as needed, and translate its exceptions to those of
         ``ssl``.
         """

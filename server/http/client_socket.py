@@ -1,12 +1,10 @@
 """The transport layer of a client connection: the client's identity, and write flow control."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
 import sys
-from typing import Any, cast
+from typing import Any, cast, override
 
 from .tls import sent_certificates
 
@@ -41,6 +39,7 @@ class ClientSocket(asyncio.Protocol):
         self._slow_since = 0.0
         self._certificates: tuple[bytes, ...] | None = None
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Record the transport and the client's address, and enable TCP keepalive. Without TLS, also record the
         socket's file descriptor.
@@ -56,6 +55,7 @@ class ClientSocket(asyncio.Protocol):
         if transport.get_extra_info("sslcontext") is None:
             self.file = connected.fileno()
 
+    @override
     def connection_lost(self, exc: BaseException | None) -> None:
         """Drop the transport, and wake any task that is waiting for the write buffer to drain."""
         self.transport = None
@@ -78,9 +78,11 @@ class ClientSocket(asyncio.Protocol):
             with contextlib.suppress(OSError):  # a Unix socket, or a system without this option
                 connected.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _MAX_UNSENT_BYTES)
 
+    @override
     def pause_writing(self) -> None:
         self.writing_paused, self._slow_since = True, self.loop.time()
 
+    @override
     def resume_writing(self) -> None:
         """Mark the connection as writable again, and wake any task that is waiting for the write buffer to drain."""
         self.writing_paused = False

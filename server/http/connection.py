@@ -4,13 +4,12 @@ There are no per-request timers. A connection records when it started waiting, a
 connections about once a second.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from typing import override
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
@@ -87,6 +86,7 @@ class Connection(RequestReceiver):
 
     # Event loop callbacks
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the task that serves this connection, and register it with the listener. Close it if the listener's
         connection limit is exceeded.
@@ -98,12 +98,14 @@ class Connection(RequestReceiver):
             self._server.log_refusal()
             self.close()
 
+    @override
     def connection_lost(self, exc: BaseException | None) -> None:
         """Notify the listener that the connection has closed."""
         super().connection_lost(exc)
         assert self._task is not None
         self._server.disconnected(self, self._task)
 
+    @override
     def eof_received(self) -> bool:
         """Handle EOF from the client, and return whether to keep the connection open for outstanding responses."""
         self.outbox.flush()  # it may hold a response

@@ -1,7 +1,5 @@
 """Cross-origin requests (Fetch standard, section 3.2), which are configured with ``sys/config/cors``."""
 
-from __future__ import annotations
-
 from ...common.records import record_class
 from ...framework.leniency import COMPOSED_HEADER
 from ...framework.stored_record import StoredRecord

@@ -3,8 +3,6 @@
 Only proxies in ``x_forwarded_for_authorized_addrs`` are trusted. Without this list, the headers are ignored.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import ipaddress

@@ -1,7 +1,5 @@
 """Request body framing (RFC 9112, section 6): Content-Length and chunked transfer encoding."""
 
-from __future__ import annotations
-
 import re
 
 _MAX_LINE_BYTES = 4 << 10

@@ -5,8 +5,6 @@ be reused. A small request that arrives in one piece then needs no parser, which
 requests always go to the parser.
 """
 
-from __future__ import annotations
-
 import re
 from sys import intern
 

@@ -4,8 +4,6 @@ As in Vault, the request line may have non-ASCII bytes. They are percent-encoded
 only one spelling of a path.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from urllib.parse import urlsplit
 

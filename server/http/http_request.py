@@ -1,7 +1,5 @@
 """The HTTP request type that connections pass to the edge."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol

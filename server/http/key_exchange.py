@@ -4,8 +4,6 @@ Python's ``ssl`` can restrict a context to a single curve only. Listeners with t
 which takes a list of groups, unless they verify client certificates. Their ``ssl`` context is restricted in any case.
 """
 
-from __future__ import annotations
-
 import logging
 import ssl
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ context, so new certificates take effect without closing existing connections. I
 on a TLS port get an explanation.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Creates the listening TCP and Unix sockets of listeners."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

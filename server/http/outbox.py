@@ -1,7 +1,5 @@
 """Batches the small responses of one event loop iteration."""
 
-from __future__ import annotations
-
 import asyncio
 
 

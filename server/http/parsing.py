@@ -4,8 +4,6 @@ The head parser is given one request at a time. Each request can therefore have 
 error in one request does not affect earlier ones.
 """
 
-from __future__ import annotations
-
 import re
 from typing import final
 

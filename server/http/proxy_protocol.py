@@ -4,8 +4,6 @@ See https://www.haproxy.org/download/3.0/doc/proxy-protocol.txt. Clients can sen
 ``proxy_protocol_authorized_addrs`` lists the trusted load balancers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Final

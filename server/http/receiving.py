@@ -1,11 +1,9 @@
 """The receiving side of an HTTP connection, which turns incoming data into requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, cast, override
 
 from ..config import ListenerConfig
 from .client_socket import ClientSocket
@@ -48,11 +46,13 @@ class RequestReceiver(ClientSocket):
         self._switched_to: Callable[[bytes], object] | None = None
         self._waiter: asyncio.Future[None] | None = None
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Set up the connection, and start the timeout for receiving its first request."""
         super().connection_made(transport)
         self._arriving_since = self.loop.time()
 
+    @override
     def connection_lost(self, exc: BaseException | None) -> None:
         """Fail any read of the request body with ConnectionResetError, signal EOF to an upgraded protocol, and wake the
         task that is waiting for a request.
@@ -63,6 +63,7 @@ class RequestReceiver(ClientSocket):
             self._switched_to(b"")
         self._wake()
 
+    @override
     def data_received(self, data: bytes) -> None:
         """Turn incoming bytes into a request, from the head cache if possible, or pass them to the upgraded protocol.
         Malformed HTTP is rejected.

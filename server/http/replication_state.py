@@ -4,8 +4,6 @@ The value is base64 of ``v1:<cluster id>:<index>:<index>:``, which Vault's clien
 format, base64 of the JSON object ``{"cluster": ..., "value": <index>}``, is also accepted.
 """
 
-from __future__ import annotations
-
 import base64
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The body of a request, which can be read while it arrives."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Self
 

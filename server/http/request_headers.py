@@ -1,7 +1,5 @@
 """The request headers that the server evaluates: the token, the namespace, and response options."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

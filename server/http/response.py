@@ -1,7 +1,5 @@
 """HTTP/1.1 responses. A small one is sent in a single write, and a large one in pieces, as its client reads them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -10,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 import orjson
 
@@ -167,9 +165,11 @@ class BudgetedResponse(HttpResponse):
         super().__init__(status, headers=headers)
         self._held = held
 
+    @override
     def try_enqueue(self, request: HttpRequest) -> bool:
         return False
 
+    @override
     async def send(self, request: HttpRequest) -> None:
         await self._send_pieces(request, self._held.size, self._held)
 
@@ -189,9 +189,11 @@ class StreamingResponse(HttpResponse):
         self._pieces = pieces
         self.keep_alive = False
 
+    @override
     def try_enqueue(self, request: HttpRequest) -> bool:
         return False
 
+    @override
     async def send(self, request: HttpRequest) -> None:
         async with contextlib.aclosing(self._pieces):  # type: ignore[type-var]  # generators, all of them
             await self._stream(request)

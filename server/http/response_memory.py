@@ -1,7 +1,5 @@
 """Charges large responses to the memory budget: before they are built if they can wait, and until they are sent."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 from ...common.host import memory

@@ -1,7 +1,5 @@
 """The memory and CPUs available to this process."""
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Iterator

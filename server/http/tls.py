@@ -1,14 +1,12 @@
 """The TLS context of a listener, from the files in its configuration."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re
 import ssl
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, override
 
 from ...common.clock import system_datetime
 from ...common.trust import diagnose_pem_file
@@ -59,6 +57,7 @@ class ServerContext(ssl.SSLContext):
     """The context that accepts connections if the key exchange is restricted to ``groups`` (see
     ``key_exchange.py``)."""
 
+    @override
     def wrap_bio(self, *arguments: Any, **options: Any) -> Any:
         """Create the TLS object for a new connection, delegating to ``with_all_groups`` if the key exchange groups are
         restricted.

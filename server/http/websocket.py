@@ -1,12 +1,10 @@
 """WebSockets (RFC 6455), for clients that prefer them to a streaming response."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib
 from collections.abc import AsyncIterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, override
 
 from .http_request import HTTP_1_1, HttpRequest
 from .response import StreamingResponse
@@ -49,6 +47,7 @@ class WebSocket(StreamingResponse):
     def __init__(self, accepted: str, pieces: AsyncIterator[bytes], headers: Mapping[str, str]) -> None:
         super().__init__(101, pieces, {**headers, "Sec-WebSocket-Accept": accepted})
 
+    @override
     async def _stream(self, request: HttpRequest) -> None:
         """Complete the upgrade, then send messages and keep-alive pings until the stream ends or the client
         disconnects.

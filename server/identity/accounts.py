@@ -5,8 +5,6 @@ Instead, the account stores a random value, its *binding*, and each of its passk
 the account is deleted or its password is reset, and the passkeys then no longer replace the password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast, runtime_checkable

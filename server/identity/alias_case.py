@@ -1,7 +1,5 @@
 """Handles logins whose name, or one of whose groups, differs from an alias only in case."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection
 
@@ -9,7 +7,8 @@ from ...common.errors import InvalidRequest
 from ...framework import Auth
 from ...framework.storage import ReadView
 from ..mounts.mounts import CASE_SENSITIVE_TYPES, NOT_CHOSEN, MountEntry
-from .store.directory import Directory, T, alias_names
+from .store.directory import Directory, alias_names
+from .store.records import Entity, Group
 from .store.store import IdentityStore
 
 _log = logging.getLogger(__name__)
@@ -34,7 +33,7 @@ async def check_case(identity: IdentityStore, view: ReadView, mount: MountEntry,
     return [f"This login matches an alias only if case is ignored. Tune case_sensitive_alias of {mount.point}."]
 
 
-async def _check_name(
+async def _check_name[T: Entity | Group](
     directory: Directory[T], view: ReadView, mount: MountEntry, name: str, others: Collection[str]
 ) -> bool:
     """Log a name that differs from an alias only in case, and return whether the login matches that alias.
@@ -55,7 +54,7 @@ async def _check_name(
     return matches
 
 
-def require_same_spelling(
+def require_same_spelling[T: Entity | Group](
     mount: MountEntry | None, directory: Directory[T], record: T, name: str, subject: str = "this name"
 ) -> None:
     """Raise InvalidRequest if ``name`` has found ``record`` only by ignoring case, and nobody has chosen that."""

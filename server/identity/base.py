@@ -1,7 +1,5 @@
 """Validation and response formatting that the ``identity/`` routes share."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Annotated, Any, Protocol
@@ -17,7 +15,7 @@ from ..access.quotas.enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, MountEntry, Router
 from .alias_case import require_same_spelling
-from .store.directory import Directory, T
+from .store.directory import Directory
 from .store.records import Alias, Entity, Group
 
 _MAX_METADATA_PAIRS, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
@@ -142,7 +140,7 @@ class EntityOrGroupParams(Protocol):
     def given(self) -> Collection[str]: ...
 
 
-async def find_update_target(
+async def find_update_target[T: Entity | Group](
     req: CoreRequest, view: ReadView, directory: Directory[T], p: EntityOrGroupParams, not_found_message: str
 ) -> T | None:
     """Return the entity or group that a write request identifies by ID or name, or None if the request creates one.
@@ -193,12 +191,14 @@ class LookupParams(Params):
     alias_mount_accessor: Annotated[str, Field("Accessor of the alias's mount.")] = ""
 
 
-async def find_by_alias(router: Router, view: ReadView, directory: Directory[T], accessor: str, name: str) -> T | None:
+async def find_by_alias[T: Entity | Group](
+    router: Router, view: ReadView, directory: Directory[T], accessor: str, name: str
+) -> T | None:
     """Return the entity or group that a login with this name on the mount with this accessor would get, or None."""
     return await directory.by_alias(view, accessor, name, AliasFormatter(router).entry(accessor))
 
 
-async def select_by_alias(
+async def select_by_alias[T: Entity | Group](
     router: Router, view: ReadView, directory: Directory[T], accessor: str, name: str, expected_id: str = ""
 ) -> T | None:
     """Like ``find_by_alias``, for a name from a request. Raises InvalidRequest if it may mean another user."""
@@ -208,7 +208,9 @@ async def select_by_alias(
     return record
 
 
-async def look_up(router: Router, view: ReadView, directory: Directory[T], p: LookupParams) -> T | None:
+async def look_up[T: Entity | Group](
+    router: Router, view: ReadView, directory: Directory[T], p: LookupParams
+) -> T | None:
     """Find an entity or group by ID, name or alias. Raises InvalidRequest unless the request has exactly one
     criterion.
     """

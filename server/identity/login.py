@@ -1,7 +1,5 @@
 """Completes a login that an auth method has accepted: finds the entity, and requires MFA or issues the token."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

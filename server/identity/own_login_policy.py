@@ -4,8 +4,6 @@ Its rules contain the path of the mount, so the server keeps them up to date. A 
 alone. The name and the text are fixed, so that a policy that the UI of an earlier release stored is reused.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Applications identify users by both, and users may be able to edit both at the p
 another user, and neither changes after the first login.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

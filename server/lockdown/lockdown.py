@@ -5,8 +5,6 @@ be stored under the new encryption key, so the keys are replaced first. That com
 due, and no active node serves requests until it has finished that, even after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """``sys/lockdown`` replaces leaked keys and revokes all tokens, and lists what only the operator can replace."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Annotated, Any
 

@@ -1,7 +1,5 @@
 """What an operator must do after a lockdown, because other systems or people depend on the exposed secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 

@@ -5,8 +5,6 @@ log see the path. A route declares how a name in its path is normalized through 
 parameter comes from the same function, so the name that was authorized is the name that is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import cache
 from typing import Final

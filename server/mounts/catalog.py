@@ -4,8 +4,6 @@ All versions of a plugin are stored in one record, ``core/plugins/<type>/<name>`
 ``plugin_directory`` of each node. Versions are ordered as in Semantic Versioning 2.0.0.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import field, replace

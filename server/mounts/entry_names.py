@@ -1,7 +1,5 @@
 """Translates storage keys into the names and kinds that users know, for reports. See ``layout.py`` for the keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

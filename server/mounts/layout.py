@@ -34,8 +34,6 @@ namespaces/<id>/sys/expire/<time>...      expiry index
 namespaces/<id>/sys/lease/...             leases: id/, token/, entity/, irrevocable/, revoked-token/
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

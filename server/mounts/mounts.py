@@ -1,7 +1,5 @@
 """Mounts: the mount table, its configuration, and the router from paths to engines."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import uuid

@@ -1,7 +1,5 @@
 """Converts an entry in the mount table of a Vault or OpenBao server to a Caveau mount entry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any

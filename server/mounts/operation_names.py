@@ -1,7 +1,5 @@
 """The OpenAPI operation names and responses of each engine."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from importlib.resources import files

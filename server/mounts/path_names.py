@@ -1,7 +1,5 @@
 """Names in a request path that have several spellings, and how patterns such as policy rules apply to them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The ``plugin_directory`` of a node, which contains the binaries that may be started as plugins."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

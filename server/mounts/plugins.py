@@ -1,7 +1,5 @@
 """Finds engines, auth methods, stores and seals by entry point, and imports them on first use."""
 
-from __future__ import annotations
-
 from functools import cache, lru_cache
 from importlib import import_module
 from operator import attrgetter

@@ -5,13 +5,11 @@ A group only serves requests. Whatever enforces a stored restriction is loaded w
 
 # ruff: noqa: SLF001 - only the privileged functions of this module may get a group from its engine
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from importlib import import_module
-from typing import Any, ClassVar, NamedTuple, cast, dataclass_transform
+from typing import Any, ClassVar, NamedTuple, cast, dataclass_transform, override
 
 from ...common.errors import UnsupportedOperation, UnsupportedPath
 from ...framework import Context, Engine, Request, View
@@ -30,6 +28,7 @@ class RouteGroup(Engine):
 
     context: Context
 
+    @override
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         dataclass(cls, kw_only=True, eq=False, repr=False)
@@ -68,6 +67,7 @@ class GroupedEngine(Engine):
     """What ``req.storage`` covers for a group outside the kernel, by the group's name. By default, it has no keys."""
     _by_first_segment: ClassVar[dict[str, list[GroupEntry]]]
 
+    @override
     def __init_subclass__(cls) -> None:
         path_fields = cls.path_fields  # declared by hand, because the pipeline needs them before any route
         super().__init_subclass__()
@@ -97,6 +97,7 @@ class GroupedEngine(Engine):
         return _merge_routes(cls.offers, tuple(cls._candidate_entries(path)))
 
     @classmethod
+    @override
     def match(cls, op: str, path: str) -> tuple[Route, dict[str, str]]:
         routes = cls.routes_for(path)
         for route in routes:
@@ -105,6 +106,7 @@ class GroupedEngine(Engine):
         supported = {route.op for route in routes if route.regex.fullmatch(path)}
         raise UnsupportedOperation(allowed=[op for op in METHODS if op in supported]) if supported else UnsupportedPath
 
+    @override
     async def handle(self, req: Request) -> Any:
         """Reject the call. Any handler has this engine as ``req.mount.engine``, and would bypass the policies."""
         raise UnsupportedPath

@@ -6,8 +6,6 @@
 The copy outlives the mount's data, because a role of the cert auth method may still trust its CA.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Final

@@ -7,8 +7,6 @@ reaches that prefix. Small amounts of data are deleted before the response is se
 one prefix at a time. The active node resumes this after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

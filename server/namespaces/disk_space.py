@@ -4,8 +4,6 @@ A purge is a write too. So KV secrets cannot be written into the last part of th
 logins and the server's own work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

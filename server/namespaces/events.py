@@ -1,7 +1,5 @@
 """Collects events, and distributes them to the subscriptions."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import uuid

@@ -1,7 +1,5 @@
 """Evaluates paths and policies for handlers that report who may do what. It changes nothing."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

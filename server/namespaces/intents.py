@@ -10,8 +10,6 @@ still be running, unaware of the change. The new one waits longer than that time
 need to know which requests are in flight there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence

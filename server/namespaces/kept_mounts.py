@@ -3,14 +3,12 @@
 ``server/offline/adoption/new_mount.py`` retains their data, and describes the format.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any, override
 from uuid import uuid4
 
 from ...common.errors import CaveauError, StoreUnreachable
@@ -27,8 +25,6 @@ from ..mounts import catalog, plugins
 from ..mounts.old_entry import OldEntry
 from .mount_table import MountTable
 
-T = TypeVar("T")
-
 _log = logging.getLogger("caveau.server.node")
 
 
@@ -38,19 +34,23 @@ class KeptMount(OldEntry):
 
     values: Mapping[str, bytes]
 
+    @override
     def get(self, key: str) -> bytes | None:
         return self.values.get(key)
 
+    @override
     def json(self, key: str) -> Any:
         """Return the retained value at ``key``, parsed as JSON, or None if there is none."""
         value = self.get(key)
         return None if value is None else json.loads(value)
 
+    @override
     def names(self, folder: str = "") -> list[str]:
         """List the names directly under a prefix. Folders end in a slash."""
         inside = (key.removeprefix(folder).partition("/") for key in self.keys(folder))
         return list(dict.fromkeys(name + slash for name, slash, _ in inside))
 
+    @override
     def keys(self, folder: str = "") -> Iterator[str]:
         return (key for key in sorted(self.values) if key.startswith(folder))
 
@@ -65,7 +65,7 @@ class NewData:
     async def put(self, key: str, value: bytes) -> None:
         self._view.put(key, value)
 
-    async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
+    async def run[T](self, work: Callable[[View], Awaitable[T]]) -> T:
         return await work(self._view)
 
     def warn(self, what: str, why: str) -> None:

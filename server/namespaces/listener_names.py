@@ -1,7 +1,5 @@
 """Reads the names in the certificates of the server's listeners, with which someone could impersonate the server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Keeps the data of a mount or a namespace reachable after storage damage has destroyed the entry that leads to it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from uuid import uuid4

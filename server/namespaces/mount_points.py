@@ -1,7 +1,5 @@
 """Finds the mount whose path overlaps another path, in a time that does not depend on the number of mounts."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable
 

@@ -1,14 +1,12 @@
 """Creates the engine of a mount, with the context and the services that limit what it can use."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from ...common.errors import DamagedEntry, InvalidRequest, NotFound
@@ -32,7 +30,6 @@ from ..mounts.mounts import Mount, MountEntry
 from . import certificate_revocations, listener_names, scheduled_work
 from .tenant import Tenant
 
-T = TypeVar("T")
 EngineFactory = Callable[[Tenant, str, Context], Engine | None]
 """Creates an engine that is part of the server, given its type. Returns None for the type of a plugin."""
 
@@ -181,7 +178,7 @@ class MountSystem:
         assert response.wrap_info is not None
         return response.wrap_info
 
-    async def transact(self, work: Callable[[View], Awaitable[T]], *, settles: Intent | None = None) -> T:
+    async def transact[T](self, work: Callable[[View], Awaitable[T]], *, settles: Intent | None = None) -> T:
         """Run ``work`` in a new transaction on the mount's storage, which also deletes the intent ``settles``."""
 
         async def run_work(txn: Transaction) -> T:

@@ -1,7 +1,5 @@
 """The mounts of a namespace: loads them from the store, and enables, changes and disables them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection

@@ -4,8 +4,6 @@ All namespaces share one store and one token store. Their records are always in 
 namespace are loaded on first use, so a thousand namespaces start as fast as one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Expires tokens, leases and all other time-limited objects, in all namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial

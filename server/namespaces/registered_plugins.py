@@ -1,10 +1,8 @@
 """Engines for mounts whose type is an external plugin from the catalog."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.errors import InvalidRequest, Unavailable
 from ...common.host.memory import hide_memory
@@ -130,18 +128,22 @@ class OutOfService(HostedEngine):
         super().__init__(context)
         self._problem = problem
 
+    @override
     async def setup(self, storage: View) -> None:
         raise InvalidRequest(self._problem)
 
+    @override
     async def resume(self, storage: View) -> None:
         if self.context.active:
             self.context.job("", "mount").fail(
                 f"the mount {self.context.mount_point} is out of service: {self._problem}", severe=True
             )
 
+    @override
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         raise self._error()
 
+    @override
     async def adopt(self, old: OldMount, new: NewMount) -> None:
         """Migrate the mount's data as for any external plugin, and report to the operator why the plugin cannot run."""
         await super().adopt(old, new)
@@ -153,6 +155,7 @@ class OutOfService(HostedEngine):
         """Fail a lease renewal or revocation with Unavailable."""
         raise self._error()
 
+    @override
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         raise self._error()
 

@@ -4,8 +4,6 @@ An entry in the expiry index has the uuid of the mount, so that it stays valid i
 namespace.
 """
 
-from __future__ import annotations
-
 from math import ceil
 
 from ...common.errors import CaveauError

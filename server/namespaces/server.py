@@ -1,7 +1,5 @@
 """What the namespaces need from the server that contains them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from ...common.records import record_class

@@ -1,7 +1,5 @@
 """The components that all namespaces share."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from functools import cached_property
 from typing import TYPE_CHECKING

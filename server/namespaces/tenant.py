@@ -1,13 +1,11 @@
 """A namespace that is in use: its mounts, policies, identity and leases. Sealing the server discards it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 from ...common.clock import Clock
 from ...common.errors import NotFound, PermissionDenied, StorageDamaged, StoreError
@@ -63,7 +61,6 @@ if TYPE_CHECKING:
     from ..identity.passkeys.ceremonies import Ceremonies
     from ..identity.store.records import Profile
 
-T = TypeVar("T")
 
 _log = logging.getLogger("caveau.server.node")
 _LEASE_COUNT_DELAY_SECONDS = 1.0  # because there is more urgent work right after a namespace is opened
@@ -234,7 +231,7 @@ class Tenant:
         """Return the unfinished background tasks whose names begin with ``start``."""
         return self._tasks.named(start)
 
-    def start_task(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def start_task[T](self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """Run ``work`` in the background, until the namespace is closed."""
         return self._tasks.spawn(work, name)
 

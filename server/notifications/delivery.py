@@ -1,7 +1,5 @@
 """Sends a message through a short-lived process, because Apprise blocks, and takes more memory than the server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

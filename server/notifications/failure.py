@@ -4,8 +4,6 @@ Apprise only logs the cause, and both its log and the messages of exceptions can
 consists only of fixed texts and numeric codes.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re
@@ -15,6 +13,7 @@ import ssl
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import override
 
 _NAME_MISMATCH_CODES = 62, 64  # OpenSSL's, for a hostname and an IP address. Python's message quotes the name.
 _HTTP_STATUS = re.compile(r"\berror=(\d{3})(?:\d\d)?\b")  # ntfy appends two digits of its own, as in 40301.
@@ -28,6 +27,7 @@ class Failure(logging.Handler):
     reason = "could not be reached, or rejected the message"
     """Completes a sentence that starts with the name of the service."""
 
+    @override
     def emit(self, record: logging.LogRecord) -> None:
         if record.levelno >= logging.WARNING and (status := _HTTP_STATUS.search(record.getMessage())):
             self.reason = f"returned status {status[1]}"

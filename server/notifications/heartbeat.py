@@ -1,7 +1,5 @@
 """The request that tells a monitor that the server is working."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 _TIMEOUT_SECONDS = 10.0

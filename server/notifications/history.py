@@ -4,8 +4,6 @@ The wall clock measures all durations, because they span restarts. A jump in eit
 so a clock that was set back does not silence the server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Keeps the history across restarts, in a plain file, because the storage may be sealed or damaged."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import weakref

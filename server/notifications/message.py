@@ -1,7 +1,5 @@
 """Words a notification. It uses only the fixed texts of each kind, because subjects and causes can name secrets."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Collection
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Watches a server, and sends the notifications and heartbeats of its ``notify`` block."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

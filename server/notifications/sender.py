@@ -3,8 +3,6 @@
 Without a ``body``, it only checks the URLs.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

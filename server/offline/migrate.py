@@ -5,8 +5,6 @@ that prevents a server from starting on it, since a server on the source would c
 destination's marker is updated with every batch, and records where to resume.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections import Counter

@@ -1,7 +1,5 @@
 """Authenticates the token of a request, and applies its ACL policies."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final, NoReturn

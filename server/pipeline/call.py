@@ -2,12 +2,10 @@
 
 # ruff: noqa: SLF001 - the pipeline fills in the private fields of a request
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum, auto
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, override
 
 from ...common.errors import PermissionDenied, Sealed
 from ...common.records import record_class
@@ -43,19 +41,24 @@ class _RoutedRequest(CoreRequest):
 
     _tenant: Tenant = None  # type: ignore[assignment]
 
+    @override
     def subrequests(self) -> Caller:
         """Return a ``Caller`` that makes subrequests within this request's mount."""
         return Subrequests(self, self.mount.point)
 
+    @override
     def authorize_parameter(self, name: str, value: str | list[str], source: str = "") -> None:
         authorize_derived_parameter(self, name, value, source)
 
+    @override
     def policy_mentions(self, name: str) -> bool:
         return policy_mentions(self, name)
 
+    @override
     def authorize_spelling(self, name: str, values: list[str]) -> None:
         authorize_spelling(self, name, values)
 
+    @override
     async def authorize_again(self) -> None:
         tenant, request = self._tenant, self.logical_request
         if not tenant.namespaces.in_service:  # its cached tokens and policies no longer follow the store
@@ -69,6 +72,7 @@ class _RoutedRequest(CoreRequest):
         except NeedsApproval:
             raise PermissionDenied("the request now requires approval") from None
 
+    @override
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
         """Record an intent for work in an external system, which is deleted when this request commits."""
         if self.intents is None:
@@ -80,6 +84,7 @@ class _RoutedRequest(CoreRequest):
         intent = await intents.record(self.mount, self.mount.point + self.path, kind, details, self.intents)
         intents.settle(self._root, intent)
 
+    @override
     def notify(self, event_type: str, describe: Callable[[], Mapping[str, str]] = dict) -> None:
         """Publish an event for this request's path after the commit."""
         tenant = self._tenant

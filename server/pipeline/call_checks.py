@@ -1,7 +1,5 @@
 """The checks of a routed request that precede its handler: its token, its path, and whether its object exists."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from ...common.errors import DamagedEntry, InvalidRequest, PermissionDenied, StorageDamaged, UnsupportedPath

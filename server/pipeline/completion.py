@@ -1,7 +1,5 @@
 """Completes a handler's response with its token, lease, warnings and wrapping (step 10 of the pipeline)."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any, Final
 

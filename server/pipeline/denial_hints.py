@@ -5,8 +5,6 @@ learn nothing that they could not read there. A hint never depends on what exist
 types.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Final

@@ -1,7 +1,5 @@
 """Logs failed logins for tools such as fail2ban. The line's format is stable, and has no text from the client."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Serves the ``help`` operation (``caveau path-help`` and ``?help=1``)."""
 
-from __future__ import annotations
-
 import asyncio
 
 from ... import VAULT_VERSION

@@ -1,8 +1,6 @@
 """Selects the request headers that an engine receives (``passthrough_request_headers``), without any credentials for
 this server."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable

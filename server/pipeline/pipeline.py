@@ -9,8 +9,6 @@
 - ``_execute``: 5. token, 6. policy, 7. parameters, 8. audit of the request, 9. engine, 10. token, lease and wrapping
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Awaitable, Callable

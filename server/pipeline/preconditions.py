@@ -3,8 +3,6 @@
 The check runs in the request's transaction, after the policies have allowed the write. It needs no other capability.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from ...common.errors import InvalidRequest, NotFound, UnsupportedOperation

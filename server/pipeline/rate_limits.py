@@ -1,7 +1,5 @@
 """Decides whether a request counts against the rate limit quotas, and whose revocation quota it may use instead."""
 
-from __future__ import annotations
-
 import contextlib
 
 from ...common.errors import CaveauError

@@ -1,7 +1,5 @@
 """Advice about the policies that a write names, but that do not exist. See ``Field.names_policy``."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

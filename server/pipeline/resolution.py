@@ -5,8 +5,6 @@ the body, policies, quotas and the audit log would see the wrong path. If the fi
 apply to more than its sender intended. Routes opt in with ``Field(path=True, completes_path=True)``.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ...common.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath

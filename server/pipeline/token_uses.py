@@ -1,7 +1,5 @@
 """Counts the uses of tokens that have a use limit (``num_uses``)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress

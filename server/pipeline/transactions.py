@@ -1,7 +1,5 @@
 """Runs a request that writes in a transaction, so that all of its changes are committed or none."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from math import inf

@@ -1,7 +1,5 @@
 """Lists the expiring secrets and certificates of all mounts as problems. See ``framework/toolkit/expiry.py``."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import weakref

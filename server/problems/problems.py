@@ -1,7 +1,5 @@
 """Shows the list of problems in the API, in status fields, in metrics and in events."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -3,8 +3,6 @@
 The list names secrets, roles and hosts of all namespaces, so it requires ``sudo`` in the root namespace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """The startup banner, which shows a server's addresses and settings."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Sequence
 from dataclasses import replace

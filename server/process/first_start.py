@@ -4,8 +4,6 @@ Progress is stored in the same transaction as the changes of each request. If a 
 the next start resumes from there, once the configuration has been corrected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """The listeners of a server process: their addresses, request handlers and certificates, and their reload."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

@@ -1,7 +1,5 @@
 """Lists the machines on which a change has not arrived in time as problems."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The periodic care of a server process's memory, which the main process and each worker do for themselves."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Operating system integration: resource limits, the process title, logging setup, the PID file and systemd."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Creates a server's components from its configuration: the storage backend, the seals and the audit devices."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -5,8 +5,6 @@ wait. All addresses are bound before storage is opened, so that a wrong address 
 after the core has started.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

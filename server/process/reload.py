@@ -1,7 +1,5 @@
 """Applies changed files without a restart: all on SIGHUP, and certificates when a tool like certbot replaces them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -4,8 +4,6 @@ By default, SIGHUP would terminate the process, and SIGINT would interrupt an im
 SIGTERM would leave files behind, and would have no effect in a container, where the server is PID 1.
 """
 
-from __future__ import annotations
-
 import signal
 from types import FrameType, TracebackType
 from typing import Any, Self

@@ -1,7 +1,5 @@
 """Advice about a server's storage, for the messages of its start."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Keeps the server process healthy: periodic upkeep, and an exit if a part has failed that cannot recover."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -3,8 +3,6 @@
 Also implements OpenBao's ``sys/generate-root-token/*``, whose responses have fewer fields (``to_openbao_format``).
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 import string

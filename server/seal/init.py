@@ -1,7 +1,5 @@
 """``sys/init``: creates the first keys, their shares, and the first root token."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Mapping, Sequence

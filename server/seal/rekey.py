@@ -3,8 +3,6 @@
 OpenBao's ``sys/rotate/root/*`` and ``sys/rotate/recovery/*`` differ only in their response format (``rotate_status``).
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import logging

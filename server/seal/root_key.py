@@ -1,7 +1,5 @@
 """Stores the root key, wrapped by a seal. Replaces the root key, and migrates it to another seal."""
 
-from __future__ import annotations
-
 import contextlib
 import hmac
 import logging

@@ -1,7 +1,5 @@
 """Rotation of the barrier's encryption key: ``sys/key-status``, ``sys/rotate`` and ``sys/rotate/config``."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Splits a key into shares, encodes and decodes them, and combines them again."""
 
-from __future__ import annotations
-
 import binascii
 import hmac
 from base64 import b64encode

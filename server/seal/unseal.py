@@ -1,7 +1,5 @@
 """Seals and unseals the server, with key shares or with auto-unseal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -1,7 +1,5 @@
 """Compares the accounts of the running server with those of a snapshot: its own, and those in other systems."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Decides which writes are worth a new snapshot, and how soon after the last one."""
 
-from __future__ import annotations
-
 import re
 
 from ...storage.transactions.conflict_queue import REVOCATION

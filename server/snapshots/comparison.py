@@ -1,11 +1,10 @@
 """Compares a snapshot with the running server, to name what a restore undoes besides the secrets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from hmac import compare_digest
+from typing import override
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
@@ -51,10 +50,12 @@ class DecryptedView(ReadView):
     def __init__(self, physical: Physical, barrier: Barrier) -> None:
         self._physical, self._barrier = physical, barrier
 
+    @override
     async def get(self, key: str) -> bytes | None:
         entry = await self._physical.get(key)
         return None if entry is None else decrypt_intact(self._barrier.decrypt, key, entry)
 
+    @override
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
         return await self._physical.list(prefix, after, limit)
 

@@ -3,8 +3,6 @@
 In the event loop's executor, such calls would use up the threads that all other work needs, and prevent the exit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -14,7 +12,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Lock, Thread
-from typing import Any
+from typing import Any, override
 
 _PROBE = "import os, sys; os.rmdir(os.path.join(sys.argv[1], '.caveau-probe'))"
 
@@ -35,6 +33,7 @@ class _Queue(Executor):
     def __init__(self, name: Hashable) -> None:
         self._name = name
 
+    @override
     def submit[T](self, function: Callable[..., T], /, *arguments: Any, **options: Any) -> Future[T]:
         result = Future[T]()
         with _lock:

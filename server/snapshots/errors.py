@@ -1,7 +1,5 @@
 """The errors that all kinds of snapshot destinations share."""
 
-from __future__ import annotations
-
 from ...common.errors import StoreError
 
 

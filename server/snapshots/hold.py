@@ -11,8 +11,6 @@ A copy of the files or of the database has the ID too. The instance therefore re
 and a server that finds itself elsewhere takes a new ID. If it has only moved, it finds nobody at the old addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid

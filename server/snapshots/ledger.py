@@ -6,11 +6,9 @@ because the original server may still be running. Only a server that restores it
 ledgers back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Any, Self
+from typing import Any, Self, override
 
 import orjson
 
@@ -62,6 +60,7 @@ class FileLedger(StoredRecord):
     """The times of the latest snapshots after ``pruned_until`` that the schedule has deleted."""
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         return cls.from_fields(orjson.loads(raw))
 

@@ -4,8 +4,6 @@ These are the undo snapshots of restores, the node's own snapshot, and what a re
 schedules are the owner's backups, and are not among them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -3,8 +3,6 @@
 The schedules themselves are encrypted, and are in the storage that a repair finds damaged.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import logging

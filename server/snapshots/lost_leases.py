@@ -1,7 +1,5 @@
 """Finds the leases that a restore discards, because nothing will revoke their credentials in other systems."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Container

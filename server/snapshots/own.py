@@ -4,8 +4,6 @@ It is a copy of the last scheduled snapshot, or one that the node has taken for 
 in ``own_raft.py`` and ``own_sqlite.py`` decide when the node needs a new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

@@ -3,14 +3,12 @@
 A new node needs none, because its log still has every write.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Mapping
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, override
 
 from ...storage.damage.exact_copy import is_intact
 from ..seal.unseal import SealCore
@@ -37,10 +35,12 @@ class RaftOwnSnapshot(OwnSnapshot):
         self._attempts = deque([-inf], maxlen=_MAX_ATTEMPTS)
 
     @property
+    @override
     def is_single(self) -> bool:
         return self._engine.is_sole_voter
 
     @property
+    @override
     def _file(self) -> Path | None:
         return Path(base.file) if (base := self._engine.retention.base) else None
 
@@ -49,9 +49,11 @@ class RaftOwnSnapshot(OwnSnapshot):
         """Whether the base is not a schedule's file, as it is after an upgrade or on a nearly full disk."""
         return str(self._file).startswith(str(self._location.own_snapshot_prefix))
 
+    @override
     async def _use(self, file: Path, meta: Mapping[str, Any]) -> None:
         await self._store.retain_log_since(file, meta["index"])
 
+    @override
     async def _reason(self) -> str:
         if defect := self._healer.copy_defect:
             return defect
@@ -64,26 +66,32 @@ class RaftOwnSnapshot(OwnSnapshot):
             return "the last one may be on another disk"
         return "" if await self._has_current_keys() else "replaced unseal keys can open the last one"
 
+    @override
     async def _obstacle(self) -> str:
         if not self._health.damaged and self._clock.monotonic() < self._attempts[0] + _WINDOW_SECONDS:
             return f"it has reached its limit of {_MAX_ATTEMPTS} snapshots in 24 hours"
         return await super()._obstacle()
 
+    @override
     async def _take(self, save: Save, reason: str) -> None:
         self._attempts.append(self._clock.monotonic())
         with self._store.taking_snapshot():
             await super()._take(save, reason)
 
+    @override
     async def _tidy(self) -> None:
         if not self.is_single and self._has_own_base:
             await asyncio.to_thread(self._engine.retention.set_base, None)
         await super()._tidy()
 
+    @override
     def _report(self, obstacle: str) -> None:
         self._healer.obstacle = obstacle
 
+    @override
     def _is_intact(self) -> bool:
         return (base := self._engine.retention.base) is not None and is_intact(base)
 
+    @override
     def _is_space_scarce(self) -> bool:
         return self._engine.retention.is_space_scarce()

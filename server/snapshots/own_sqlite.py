@@ -1,14 +1,12 @@
 """The own snapshot of ``sqlite`` storage. No log has the later writes, so it is renewed as the data changes."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, override
 
 from ...common.errors import CaveauError
 from ...framework.problems import AdvanceNotice
@@ -52,12 +50,15 @@ class SqliteOwnSnapshot(OwnSnapshot):
         self._verified_after: float | None = None
 
     @property
+    @override
     def _file(self) -> Path | None:
         return self._copy.file if self._copy else None
 
+    @override
     async def _use(self, file: Path, meta: Mapping[str, Any]) -> None:
         self._copy = await asyncio.to_thread(self._describe, file, meta)
 
+    @override
     async def _reason(self) -> str:
         if self._verified_after != (last_scrub := self._monitor.last_end):
             self._copy = self._copy or await asyncio.to_thread(self._find_copy)
@@ -85,10 +86,12 @@ class SqliteOwnSnapshot(OwnSnapshot):
         time = datetime.fromisoformat(meta["time"]).timestamp()
         return _Copy(self._store.index_of(meta), time, file.stat().st_size, file)
 
+    @override
     async def _take(self, save: Save, reason: str) -> None:
         await self._monitor.check_seal()  # a snapshot that cannot be unsealed must not replace the only other one
         await super()._take(save, reason)
 
+    @override
     async def maintain(self, save: Save) -> None:
         await super().maintain(save)
         with suppress(CaveauError, OSError):  # the next call tries again
@@ -106,15 +109,18 @@ class SqliteOwnSnapshot(OwnSnapshot):
     def _is_needed(self) -> bool:
         return self._health.damaged or self._health.has("lost_writes")
 
+    @override
     def _report(self, obstacle: str) -> None:
         # Damage and failing schedules are reported as problems of their own.
         is_problem = obstacle and not (self._health.damaged or self._has_schedule())
         cause = AdvanceNotice(f"this node has no recent snapshot from which it could recover: {obstacle}")
         self._health.problems.replace("storage_no_copy", {"": cause} if is_problem else {})
 
+    @override
     def _is_intact(self) -> bool:
         return self._file is not None and is_intact_archive(self._file)
 
+    @override
     def _is_space_scarce(self) -> bool:
         needed_bytes = _MIN_FREE_BYTES + _MIN_FREE_COPIES * self._location.path.stat().st_size
         return shutil.disk_usage(self._location.directory).free < needed_bytes

@@ -1,7 +1,5 @@
 """Where snapshots are stored, and the one comparison that tells whether two destinations are the same."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Hashable

@@ -1,7 +1,5 @@
 """Reads a snapshot file offline: its size by storage area and, with the unseal keys, individual secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import re

@@ -1,7 +1,5 @@
 """The stored settings and status of a snapshot schedule."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Verifies a snapshot file, and replaces the whole store with it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping

@@ -1,7 +1,5 @@
 """Lists what restores have undone as a problem, until the owner dismisses it."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Mapping

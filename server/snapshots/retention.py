@@ -1,7 +1,5 @@
 """Keeps the schedules' ledgers, and deletes the recorded files that later snapshots have replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping

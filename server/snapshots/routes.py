@@ -3,8 +3,6 @@
 The path contains ``raft`` as in Vault, but works for every store that can be copied during operation.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated
 
 from ...common.errors import InvalidRequest

@@ -7,8 +7,6 @@ With ``keep_latest``, a schedule also stores a snapshot soon after a change, whi
 schedule stores such a snapshot when the keys change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

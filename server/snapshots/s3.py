@@ -1,7 +1,5 @@
 """A client for S3-compatible object storage: AWS, MinIO, Ceph, Garage, and Google Cloud Storage's XML API."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import html

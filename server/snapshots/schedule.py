@@ -1,7 +1,5 @@
 """The schedules of automatic snapshots: their configuration, their tasks, and the problems that they have."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """``sys/storage/raft/snapshot-auto``: scheduled snapshots."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import asdict
 from functools import partial

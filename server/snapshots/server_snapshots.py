@@ -1,7 +1,5 @@
 """Saves the whole store as a snapshot file."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Callable

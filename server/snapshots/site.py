@@ -1,7 +1,5 @@
 """Identifies where a store's data is, so that a server notices that it runs on a copy of it."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import socket

@@ -1,13 +1,11 @@
 """Reads the rows of a snapshot in threads, and closes their file even if the caller is cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, override
 
 from ...framework.concurrency.tasks import shield
 from ...storage.damage.snapshot_survey import Survey
@@ -46,6 +44,7 @@ class StateCopy(StoredRows):
         super().__init__(open_reader(path), index=index)
         path.unlink()
 
+    @override
     def close(self) -> None:
         """Close the file and free its disk space in small steps, which takes seconds per gigabyte."""
         super().close()

@@ -3,8 +3,6 @@
 Only names that the schedule itself generates are ever opened, so a caller cannot use a restore to read other files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import stat

@@ -5,8 +5,6 @@ snapshots allows. The paths therefore require ``sudo``, and do not start with ``
 ``sys/storage/raft/snapshot*`` and ``sys/storage/raft/snapshot-auto/*`` do not match them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing

@@ -1,7 +1,5 @@
 """Destinations for automatic snapshots."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib

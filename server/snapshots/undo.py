@@ -1,7 +1,5 @@
 """Stores the snapshot with which a restore can be undone."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping

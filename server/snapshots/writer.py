@@ -4,8 +4,6 @@ To verify a snapshot, its file is unpacked as for a restore, its state is opened
 decrypted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

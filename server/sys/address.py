@@ -1,7 +1,5 @@
 """``sys/config/address``: the server's public address."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field

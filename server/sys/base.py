@@ -1,11 +1,9 @@
 """Helpers that several ``sys/`` routes share."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable
 from time import perf_counter
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from ...common.errors import MultipleErrors, UnsupportedPath
 from ...framework.metrics import Metrics
@@ -20,18 +18,17 @@ class _HasMetrics(Protocol):
     metrics: Metrics
 
 
-_Group = TypeVar("_Group", bound=_HasMetrics)
-_Handler = Callable[[_Group, Any, Any], Awaitable[Any]]
+type _Handler[Group] = Callable[[Group, Any, Any], Awaitable[Any]]
 
 
-def measured(name: str) -> Callable[[_Handler[_Group]], _Handler[_Group]]:
+def measured[Group: _HasMetrics](name: str) -> Callable[[_Handler[Group]], _Handler[Group]]:
     """Return a decorator that records a handler's duration in the metric ``name``. Place it below the route
     decorators, in a group that has ``metrics``.
     """
 
-    def measure(handler: _Handler[_Group]) -> _Handler[_Group]:
+    def measure(handler: _Handler[Group]) -> _Handler[Group]:
         @functools.wraps(handler)
-        async def timed(self: _Group, req: Any, p: Any) -> Any:
+        async def timed(self: Group, req: Any, p: Any) -> Any:
             start = perf_counter()
             try:
                 return await handler(self, req, p)

@@ -1,7 +1,5 @@
 """``sys/capabilities``, ``-self`` and ``-accessor``: a token's capabilities on paths."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ...common.errors import InvalidRequest, MultipleErrors, PermissionDenied

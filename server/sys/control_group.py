@@ -1,7 +1,5 @@
 """``sys/control-group``: approval of requests that are held by control groups."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ...common.errors import MultipleErrors

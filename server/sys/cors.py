@@ -1,7 +1,5 @@
 """``sys/config/cors``: the settings for cross-origin resource sharing (CORS)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import asdict
 from functools import partial

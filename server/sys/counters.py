@@ -3,8 +3,6 @@
 For client counts, see ``audit/client_counts/routes.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any

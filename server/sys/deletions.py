@@ -1,8 +1,6 @@
 """``sys/deletions``: disabled mounts that can be restored, and data of former mounts and namespaces that is still being
 deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """``sys/internal/acl/explain``: shows which policy rule allows or denies an operation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """``sys/external-keys``: keys in an HSM or KMS, and the mounts that may use them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any

@@ -2,8 +2,6 @@
 ``sys/well-known``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ...common.errors import NotFound

@@ -1,7 +1,5 @@
 """``sys/health``: the state of the server, for load balancers and monitoring."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated, Any
 

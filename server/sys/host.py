@@ -1,7 +1,5 @@
 """``sys/host-info``, ``sys/version-history`` and ``sys/config/state/sanitized``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from pathlib import Path

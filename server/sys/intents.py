@@ -1,7 +1,5 @@
 """``sys/intents``: operations in external systems that a request started, but neither completed nor rolled back."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """``sys/internal/ui``: data for user interfaces. Every ``kv`` command calls it, so it imports little."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Annotated, Any

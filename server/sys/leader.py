@@ -1,7 +1,5 @@
 """``sys/leader`` and ``sys/ha-status``: the active node and the other nodes of the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """``sys/leases``: looks up, lists, renews and revokes leases, including through the legacy paths."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """``sys/locked-users``: lists users that are locked out after failed logins, and unlocks them."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """``sys/loggers`` and ``sys/monitor``: log levels, and a stream of the log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

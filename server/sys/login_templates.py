@@ -1,7 +1,5 @@
 """Finds the policy templates whose values only a login provides, which reports about access cannot evaluate."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

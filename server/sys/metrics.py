@@ -1,7 +1,5 @@
 """``sys/metrics`` and ``sys/in-flight-req``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

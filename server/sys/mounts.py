@@ -1,7 +1,5 @@
 """``sys/mounts`` and ``sys/auth``: enables, disables and tunes secrets engines and auth methods."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any

@@ -4,10 +4,8 @@ For each secret, the server makes the subrequests that the caller would make by 
 to the new path. Both ways therefore need the same permissions and produce the same audit entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, NamedTuple, override
 
 from ...common.errors import InvalidRequest, NotFound, PermissionDenied
 from ...framework import Field, Params, Response, update
@@ -76,6 +74,7 @@ class _DryRun(Caller):
         self._caller = caller
         self._point = point
 
+    @override
     async def send(
         self,
         op: str,
@@ -92,6 +91,7 @@ class _DryRun(Caller):
             )
         return Response()
 
+    @override
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING) -> bool:
         return self._caller.may(op, path, data)
 

@@ -1,7 +1,5 @@
 """``sys/namespaces``: isolated parts of the server, each with its own mounts, policies, tokens and identities."""
 
-from __future__ import annotations
-
 import hmac
 import uuid
 from collections.abc import Mapping

@@ -2,8 +2,6 @@
 and labels.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping
 from heapq import nlargest

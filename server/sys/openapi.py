@@ -1,7 +1,5 @@
 """``sys/internal/specs/openapi``: the API description for code generators."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re

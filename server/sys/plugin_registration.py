@@ -1,7 +1,5 @@
 """Validates the registration of an external plugin, and probes the binary for its type and version."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Annotated

@@ -4,8 +4,6 @@ Caveau runs plugins as ordinary processes under its own user. There is therefore
 would have no effect are rejected.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ...common.errors import InvalidRequest, NotFound

@@ -1,7 +1,5 @@
 """``sys/plugins``: the available engines and auth methods, both built-in and installed."""
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """``sys/policies/acl``, the older ``sys/policy``, and ``sys/policies/password``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import inf
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """What the rules of a policy match on this server: the warnings of a write, and ``sys/internal/acl/describe``."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """``sys/pprof``: text profiles, for those of Go's profiles that have an equivalent in Python."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated
 

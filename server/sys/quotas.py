@@ -1,7 +1,5 @@
 """``sys/quotas``: rate limit quotas and lease count quotas."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable
 from dataclasses import asdict, replace

@@ -1,7 +1,5 @@
 """``sys/storage/raft``: cluster membership, joining, and autopilot health."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any

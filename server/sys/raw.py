@@ -4,8 +4,6 @@ This is for repairs. It bypasses the rest of the server: nothing validates the d
 is not updated.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import zlib

@@ -5,8 +5,6 @@ The first path of each pair is for unseal keys, the second for recovery keys. Re
 and exist on servers with auto-unseal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """``sys/remount``: moves a mount to another path."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field, replace

@@ -1,7 +1,5 @@
 """Describes a rule of a policy in a sentence."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ Operations that unseal the server, or are authorised by key shares, need no toke
 envelope. ``sys/generate-root-token/*`` is the same as ``generate-root``, but requires a token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Annotated, Any, Final
 

@@ -5,8 +5,6 @@ A search only reveals what the caller's policies already reveal: names in folder
 paths that the rules name exactly. The results are requested on the caller's behalf, so they appear in the audit log.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import AsyncIterator, Iterable, Mapping

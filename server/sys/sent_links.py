@@ -1,7 +1,5 @@
 """``sys/self/links``: the one-time links that the caller has sent, and ``sys/links/status`` for their recipients."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ...common.clock import rfc3339

@@ -1,7 +1,5 @@
 """``sys/tools``: hashes and random bytes."""
 
-from __future__ import annotations
-
 from ...framework import Response, update
 from ...framework.toolkit.tools import HashParams, RandomParams, hash_input, random_bytes
 from ..access.requests.request import CoreRequest

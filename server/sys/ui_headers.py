@@ -1,7 +1,5 @@
 """``sys/config/ui/headers``: response headers for paths under ``/ui/``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import partial

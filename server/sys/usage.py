@@ -3,8 +3,6 @@
 They are updated periodically, because counting scans the store.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """``sys/internal/acl/who-can``: shows who may perform an operation on a path, or who has a policy."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """``sys/wrapping``: response wrapping, which stores a response behind a single-use token."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ...common.clock import rfc3339

@@ -3,8 +3,6 @@
 ``collect`` reads the metrics on the event loop. The functions that format them can run in a thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

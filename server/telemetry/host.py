@@ -1,7 +1,5 @@
 """Information about the machine and its load, in the format of ``sys/host-info``."""
 
-from __future__ import annotations
-
 import os
 import platform
 from pathlib import Path

@@ -1,11 +1,10 @@
 """``sys/monitor``: streams new log lines to a client."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import override
 
 from ...common.errors import CaveauError
 from ...common.logs import log_levels
@@ -28,6 +27,7 @@ class Monitor(logging.Handler):
         self._buffer: deque[str] = deque()
         self._has_lines = asyncio.Event()
 
+    @override
     def emit(self, record: logging.LogRecord) -> None:
         """Buffer a formatted record and wake the reader. If the buffer is full, discard it, set ``overrun`` and ignore
         all further records.

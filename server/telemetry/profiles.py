@@ -1,7 +1,5 @@
 """CPU and memory profiles. They contain only the names of functions and types, because values can be secret."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

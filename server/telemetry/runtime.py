@@ -1,7 +1,5 @@
 """Metrics of the interpreter, with the names of their equivalents in Go's runtime."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

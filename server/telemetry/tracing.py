@@ -5,8 +5,6 @@ They contain no actual paths, data or tokens, so that no secrets leave the serve
 Trace Context), the request becomes part of the client's trace.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from time import perf_counter
 from typing import TYPE_CHECKING, Any

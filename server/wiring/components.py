@@ -1,7 +1,5 @@
 """The components of a server, which the rest of this package connects."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property

@@ -1,10 +1,8 @@
 """The engines that are part of the server: ``sys/``, ``identity/`` and ``auth/token/``."""
 
-from __future__ import annotations
-
 from functools import partial
 from types import MappingProxyType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework import Context, Engine
@@ -40,6 +38,7 @@ class System(WiredEngine):
     groups = route_index.SYSTEM + route_index.SYSTEM_AT_START
     path_fields = frozenset({"path"})
 
+    @override
     def needs_token(self, route: Route) -> bool:
         """For routes that key shares can authorize, this depends on the configuration. Canceling a lockdown, or
         restarting its verification, always needs a token."""
@@ -56,10 +55,12 @@ class NamespaceSystem(System):
     help = "System endpoints for managing the namespace's mounts, policies and state."
 
     @classmethod
+    @override
     def offers(cls, declaration: Declaration) -> bool:
         return declaration.in_namespaces
 
     @classmethod
+    @override
     def match(cls, op: str, path: str) -> tuple[Route, dict[str, str]]:
         """Find the route for a request, like ``Engine.match``. Raises InvalidRequest for a path that only the root
         namespace has.

@@ -1,7 +1,5 @@
 """Gauges and counters whose values are collected from the server's components when the metrics are read."""
 
-from __future__ import annotations
-
 import collections
 from collections.abc import Iterable, Iterator
 from itertools import chain

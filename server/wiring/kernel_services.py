@@ -1,7 +1,5 @@
 """The services that only a route group in the kernel can get, by naming them in its fields."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Connects the namespaces to the layers above them: the pipeline, the webhooks and the listeners."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING
 

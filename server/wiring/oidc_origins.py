@@ -1,7 +1,5 @@
 """Finds out whether a web page is that of an OIDC client, which may call the endpoints that it needs for a login."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Derives problems from state that the server's components keep anyway, so that the two cannot disagree."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from ...common.clock import rfc3339

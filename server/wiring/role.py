@@ -1,7 +1,5 @@
 """Connects a server to its cluster, and chooses its high-availability role from the capabilities of its store."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The objects from which the services of route groups are taken. No group receives them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 

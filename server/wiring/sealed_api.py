@@ -2,8 +2,6 @@
 clients.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from ...common.errors import Sealed

@@ -1,7 +1,5 @@
 """Collects the names under which clients reach the server, because no machine may get a certificate for them."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from urllib.parse import urlsplit

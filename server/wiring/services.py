@@ -1,7 +1,5 @@
 """Decides which services a route group gets. Outside the kernel, it gets only what this module lists for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Creates the webhooks of the active node, once there are any."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from ...common.errors import NotActive

@@ -3,8 +3,6 @@
 It is a file next to the data, because neither a repair nor a sealed server may have keys with which to write an entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 SQLite cannot do that, so a repair reads copies of its files, in which such a block looks like a zeroed one.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from mmap import mmap

@@ -1,7 +1,5 @@
 """Enumerates what a value may have been before one of its bits flipped. Authenticated encryption tells which it was."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 _MAX_SEARCH_BYTES = 16 << 10

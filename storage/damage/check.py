@@ -3,10 +3,9 @@
 SQLite has no checksums for its pages, so a flipped bit inside a value is found only by decrypting the entry.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
+from typing import override
 
 from ...common.host.paths import exists
 from ...common.records import record_class
@@ -33,6 +32,7 @@ class Finding:
     needed: bool = True
     """Whether the server needs the affected data. If so, a single node needs ``caveau operator repair``."""
 
+    @override
     def __str__(self) -> str:
         return f"{self.file}: {self.description}"
 

@@ -4,8 +4,6 @@ Each commit increments a counter in the database. Once the commit is durable, th
 without an fsync. After a crash that copy can be behind the database, but it is never ahead unless commits were lost.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import struct

@@ -5,8 +5,6 @@ at its place in the B-tree, and a search that it misleads ends directly next to 
 therefore reveal the damage: either they are out of order, or one of them decrypts with the missing key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import compress, count
 from operator import ne

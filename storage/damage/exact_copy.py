@@ -3,8 +3,6 @@
 Nothing here guesses, and nothing needs a key. A log that has never been compacted needs no snapshot.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import sqlite3

@@ -1,7 +1,5 @@
 """Checks whether an SQLite file can be opened as a store: its header, its schema, and whether it is really empty."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import suppress
 from pathlib import Path

@@ -3,8 +3,6 @@
 A damaged state file is rebuilt from the exact copy, and a damaged log is started again after an intact state file.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 from collections.abc import Callable, Mapping

@@ -5,8 +5,6 @@ checksum, and contains the checksum chain against which the next record is verif
 flipped bit, so such a record is corrected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import field
 from mmap import mmap

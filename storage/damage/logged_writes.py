@@ -1,7 +1,5 @@
 """Finds the values that the entries of a state file must have according to the Raft log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

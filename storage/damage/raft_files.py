@@ -1,7 +1,5 @@
 """Reads and writes the files of a stopped Raft node."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress

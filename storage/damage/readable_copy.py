@@ -1,7 +1,5 @@
 """Copies the readable entries of a stopped server, so that they can be decrypted without touching its files."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

@@ -9,8 +9,6 @@ The name of the work directory records the progress, and each rename of it is at
 The next start or repair completes the steps 2 and 3.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Copies the rows that SQLite can read from a damaged store into a new database, and applies the readable log."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, suppress

@@ -1,12 +1,9 @@
 """Verifies a store that is in use, whatever its backend. It only reads, and reports to the store's health."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 from ...common.errors import DamagedFile
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -21,8 +18,6 @@ _PAUSE_FACTOR = 9
 """A throttled scrub pauses this many times as long as it has worked."""
 _MAX_PAUSE_SECONDS = 1.0
 _LOG_ADVICE = "The running node does not need this file. If it does not replace its log, restart the node"
-
-_Result = TypeVar("_Result")
 
 
 class Scrub:
@@ -87,7 +82,7 @@ class Scrub:
         for path, text in problems.items():
             self._health.report("file", path, f"{path} of the Raft log is damaged: {text}. {_LOG_ADVICE}")
 
-    async def _run_in_thread(self, check: Callable[[Callable[[], bool]], _Result]) -> _Result:
+    async def _run_in_thread[Result](self, check: Callable[[Callable[[], bool]], Result]) -> Result:
         """Run a blocking ``check`` with the function that throttles it. A cancellation waits until it has stopped."""
         checking = asyncio.ensure_future(asyncio.to_thread(check, self._pause_in_thread))
         try:

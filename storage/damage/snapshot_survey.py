@@ -1,7 +1,5 @@
 """Decrypts every row of a state, to find out what is damaged before the state is saved or used."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import field
 

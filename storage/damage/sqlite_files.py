@@ -5,8 +5,6 @@ what an operator gets by deleting the file or by restoring it from a backup. The
 alarm. It fails to start only if a file is damaged.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 

@@ -21,8 +21,6 @@ something together with a change of the keyring, it passes it to the barrier, so
 is stored unchanged, and ``entries`` is encrypted first.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping

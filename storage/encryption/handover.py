@@ -4,8 +4,6 @@ Each node has an X25519 *handover key*, which exists only in its memory. The roo
 HPKE (RFC 9180), so no snapshot, log or disk contains a path from the old keys to the new ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ New entries are encrypted with the active term. Older terms are kept to decrypt 
 are immutable: a change creates a new keyring, and the barrier decides when it takes effect.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Callable, Mapping

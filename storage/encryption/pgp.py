@@ -3,8 +3,6 @@
 This uses pysequoia from the ``pgp`` extra, which is imported when the first key is used.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -4,8 +4,6 @@ Standard input is a JSON list of keys in hex, and the argument is the limit in s
 if it reaches the limit. It imports nothing from Caveau, so that it starts quickly.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -9,8 +9,6 @@ and multiplied together by a public scalar (x, or a weight calculated from the x
 guarantee constant time, but no index and no decision depends on a secret byte.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 

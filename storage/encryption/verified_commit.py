@@ -4,8 +4,6 @@ New key shares, for example, are shown only once. If the new key were stored but
 unseal the server.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from ...common.errors import OutcomeUnknown, StoreError, StoreUnreachable

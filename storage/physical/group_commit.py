@@ -1,7 +1,5 @@
 """Group commit: all batches that arrive while one group is being written form the next group."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -4,8 +4,6 @@ Python compares text by code point, which is the same order as that of the UTF-8
 for a sorted list in memory and a B-tree on disk.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import filterfalse, islice

@@ -1,7 +1,5 @@
 """Warns about unknown settings in a configuration block. As in Vault, they do not prevent the server from starting."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 

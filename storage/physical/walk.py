@@ -1,7 +1,5 @@
 """Walks through a store of any backend in key order, with memory that does not grow with the data."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from contextlib import aclosing

@@ -4,8 +4,6 @@ Keys are ``bytea``, because PostgreSQL then compares them byte by byte, whatever
 accepts any text.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

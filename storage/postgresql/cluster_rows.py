@@ -12,8 +12,6 @@ There are two kinds of advisory locks. Every server that may lead shares the *st
 that the server's process is still connected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import fields
 from typing import Any

@@ -1,7 +1,5 @@
 """The SQL statements that commit a batch, fenced by the leader's epoch."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection
 
 import asyncpg

@@ -3,8 +3,6 @@
 README.md in this directory explains why no acknowledged write is lost and no read is stale.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import uuid
@@ -12,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from math import inf
-from typing import Any
+from typing import Any, override
 
 from ...common.clock import boot_time
 from ...common.errors import StoreError, StoreUnreachable
@@ -122,10 +120,12 @@ class Coordinator(Follower):
         return lease is None or not (lease.transferred or lease.released)
 
     @property
+    @override
     def _holds_lease(self) -> bool:
         return self._writer.lease is not None
 
     @property
+    @override
     def _has_cached_data(self) -> bool:
         return self._info is not None
 
@@ -179,6 +179,7 @@ class Coordinator(Follower):
 
     # Joining and leaving
 
+    @override
     async def open(self) -> None:
         await super().open()
         self._tasks.spawn(self._writer.keep_connected(), "keep the write connection open")
@@ -196,6 +197,7 @@ class Coordinator(Follower):
         with suppress(StoreError):
             await self.refresh(tick=True)
 
+    @override
     async def close(self) -> None:
         await self.leave()
         await super().close()
@@ -221,6 +223,7 @@ class Coordinator(Follower):
 
     # The lease
 
+    @override
     def _on_state(self, sent_at: float) -> None:
         """Extend the read lease if the database has confirmed the epoch, and give up a lease that is lost."""
         if (lease := self._writer.lease) is not None:
@@ -293,9 +296,11 @@ class Coordinator(Follower):
             for listener in self._listeners:
                 listener.on_follower(*current)
 
+    @override
     def _on_reconnect(self) -> None:
         self.election.record_reconnect(boot_time())
 
+    @override
     def _on_failure(self) -> None:
         self._abandon_lease(self.failure)
         self._reported = None  # the next ``on_follower`` tells the listeners that the failure is over
@@ -304,6 +309,7 @@ class Coordinator(Follower):
 
     # Periodic work
 
+    @override
     async def _tick(self, session: ClusterSession) -> float:
         """Send a heartbeat, observe the other servers, and try to acquire the lease if it is vacant."""
         now, state = boot_time(), self._state

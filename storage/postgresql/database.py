@@ -1,7 +1,5 @@
 """A PostgreSQL database: its two tables, and this server's connections to it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import Any

@@ -4,8 +4,6 @@ These rules only determine how quickly a leader is replaced. Among members, safe
 that is replaced by mistake is fenced like any other. All times are readings of this server's own clock, in seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from math import inf
 

@@ -1,7 +1,5 @@
 """Classifies the errors of PostgreSQL and its driver, and describes them to operators."""
 
-from __future__ import annotations
-
 import asyncpg
 
 from ...common.errors import StoreError, StoreUnreachable

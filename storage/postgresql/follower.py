@@ -3,8 +3,6 @@
 One task owns the ``ClusterSession``. It queries the state of the database regularly, and whenever a request needs it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from abc import ABC, abstractmethod

@@ -5,8 +5,6 @@ transaction is open anywhere in the database. A scan of the table, and a look-up
 versions are appended, so a statement first looks only from the page on which the row was last seen.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import asyncpg

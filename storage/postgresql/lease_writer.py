@@ -1,7 +1,5 @@
 """The write connection of a cluster member: it acquires the lease, commits under it, and releases it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

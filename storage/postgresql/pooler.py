@@ -5,8 +5,6 @@ reports its mode, so this tests the property itself: a session lock must stay wi
 that pins a session once it holds a lock passes the test.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from secrets import randbits

@@ -1,7 +1,5 @@
 """The connections for reads. Their number follows the load, because other applications share the database."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,7 +1,5 @@
 """Opens and configures database sessions, and makes sure that none outlives its connection for long."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from secrets import randbits

@@ -1,10 +1,9 @@
 """The PostgreSQL store with ``ha_enabled``: all servers of a cluster read it, and the holder of the lease writes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
+from typing import override
 
 from ...common.clock import boot_time
 from ...common.errors import StoreUnreachable
@@ -69,6 +68,7 @@ class SharedStore(BaseStore):
         """Whether the database has responded recently."""
         return self.engine.is_connected
 
+    @override
     def commit(self, batch: Batch) -> Awaitable[None]:
         """Queue a batch for the next group commit. Fails with NotLeader unless this server is the leader."""
         if self._is_open and not self.engine.is_leader:
@@ -88,14 +88,17 @@ class SharedStore(BaseStore):
                 while any(member.key_term < key_term for member in engine.members if member.node != engine.node):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
+    @override
     def _require_open(self) -> None:
         """Raise StoreUnreachable (503) while ``open`` waits for the database, because the server already serves."""
         if not self._is_open:
             raise StoreUnreachable(self.engine.outage)
 
+    @override
     async def _write(self, commit: Commit) -> int:
         return await self.engine.write(commit)
 
+    @override
     async def _wait_until_readable(self, *, after_disconnect: bool) -> None:
         """Wait until the database responds, if a connection has broken. Raises StoreUnreachable during an outage."""
         if after_disconnect or self.engine.outage:

@@ -1,7 +1,5 @@
 """Copies all entries between the database and the SQLite file of a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

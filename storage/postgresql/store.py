@@ -1,12 +1,10 @@
 """``storage "postgresql"``: its settings, and the store of a server that uses the database exclusively."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ...common.booleans import BOOLEANS
 from ...common.errors import InvalidRequest, NotSet, StoreError, StoreUnreachable
@@ -135,9 +133,11 @@ class PostgresqlStore(BaseStore):
         """Wait, for a limited time, until this server holds the leader lock. Raises StoreError."""
         await self._require_writer().connected()
 
+    @override
     async def _write(self, commit: Commit) -> int:
         return await self._require_writer().write(commit)
 
+    @override
     async def _wait_until_readable(self, *, after_disconnect: bool) -> None:
         """Wait for the writer to reconnect, because until then a write on its broken connection can still commit."""
         await self.wait_until_locked()

@@ -4,8 +4,6 @@ Statements are compiled once, and asyncpg runs them. Those that need PostgreSQL'
 and advisory locks, are written as text next to their callers.
 """
 
-from __future__ import annotations
-
 from sqlalchemy import (
     BigInteger,
     CheckConstraint,

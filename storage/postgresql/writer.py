@@ -8,8 +8,6 @@ group was written. It is read after the lock has been reacquired, because by the
 have terminated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -3,8 +3,6 @@
 Raft's configuration records it (``Server.disk_id``), and the node's certificates state it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import secrets

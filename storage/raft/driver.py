@@ -4,8 +4,6 @@ A node has a permanent ID and an address that can change. *Voters* elect the lea
 which Vault's API calls non-voters, only replicate the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,7 +1,5 @@
 """Group commit: the batches that are proposed between two cycles become one log entry, which needs one fsync."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

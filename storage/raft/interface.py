@@ -1,7 +1,5 @@
 """The types that the rest of Caveau exchanges with a ``Driver``: configurations, status, events and errors."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from dataclasses import field
 from enum import StrEnum
@@ -205,6 +203,7 @@ class Listener(Protocol):
 
     def on_follower(self, term: int, leader: Server | None) -> None:
         """Receive notice that this node has stopped leading, or that its leader or term has changed."""
+        return
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         """Receive notice that entries which were not proposed here have changed ``keys``. None means any key, after a
@@ -218,3 +217,4 @@ class Listener(Protocol):
     def on_failure(self, reason: str) -> None:
         """Receive notice that this node has stopped, because its disk failed, its log diverged or it was removed. After
         a full disk it may resume, and other events follow."""
+        return

@@ -1,7 +1,5 @@
 """How the rest of Caveau observes a node: its events and its status."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@ Input that arrives while a cycle waits for the disk is queued for the next one. 
 therefore share a single entry and a single fsync (group commit).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A node's directory: its log, its state machine, the threads that access them, and recovery at startup."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -5,8 +5,6 @@ two is wrong. A *placeholder* takes their place: a state machine at the first in
 The old files stay in a subdirectory until the node has recovered, because the peers may turn out to be damaged too.
 """
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

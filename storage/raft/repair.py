@@ -1,8 +1,6 @@
 """Disaster recovery on a stopped node: inspect its log, and force a new configuration after the quorum is permanently
 lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path

@@ -1,8 +1,6 @@
 """Restores a saved snapshot through the log. Each node stages the chunks, and a final command makes them the state
 machine, at the same index on all nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator

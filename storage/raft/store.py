@@ -1,7 +1,5 @@
 """The physical store backed by Raft. Committed data is durable on a quorum, and applied on this node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager

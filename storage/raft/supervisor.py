@@ -1,7 +1,5 @@
 """Starts and stops a node's ``NodeLoop``, and restarts it after a shortage or after damage that can be healed."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

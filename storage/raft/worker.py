@@ -1,7 +1,5 @@
 """A thread that runs blocking tasks for the event loop, one at a time and in order."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from queue import SimpleQueue

@@ -2,8 +2,6 @@
 group ``caveau.seals``. Other packages can register their seals there too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import ClassVar, Protocol, Self, runtime_checkable
 

@@ -1,10 +1,8 @@
 """Auto-unseal with AWS Key Management Service (KMS)."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Mapping
-from typing import ClassVar, Self
+from typing import ClassVar, Self, override
 
 from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
@@ -43,11 +41,13 @@ class AwsKmsSeal(KmsSeal):
         settings.finish()
         return cls(key, kms)
 
+    @override
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         """Encrypt with AWS KMS, and return the ID of the key that it used and the ciphertext."""
         response = self._kms.call("Encrypt", KeyId=self._key, Plaintext=b64encode(plaintext).decode())
         return rest.text_field(response, "KeyId"), rest.bytes_field(response, "CiphertextBlob")
 
+    @override
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt with AWS KMS. ``key`` is unused, because the ciphertext identifies it. Raises WrongSealKey if KMS
         reports a wrong key.

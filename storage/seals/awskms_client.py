@@ -1,7 +1,5 @@
 """A client for AWS Key Management Service (docs.aws.amazon.com/kms/latest/APIReference)."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from functools import partial

@@ -1,11 +1,9 @@
 """Auto-unseal with Azure Key Vault or Managed HSM."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import ClassVar, Self
+from typing import ClassVar, Self, override
 
 from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
@@ -46,6 +44,7 @@ class AzureKeyVaultSeal(KmsSeal):
         settings.finish()
         return cls(key, vault)
 
+    @override
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         """Encrypt with the newest version of the Key Vault key, and return that version's name and the ciphertext."""
         response = self._vault.request(f"{self._key}/")  # an empty version means the newest
@@ -53,6 +52,7 @@ class AzureKeyVaultSeal(KmsSeal):
         newest = _key_name_from_url(rest.text_field(key if isinstance(key, dict) else {}, "kid"))
         return newest, self._vault.run_operation(newest, "wrapkey", _ALGORITHM, plaintext)
 
+    @override
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         """Decrypt a value stored by Vault or OpenBao. ``key_id`` is the key's version.
 
@@ -62,6 +62,7 @@ class AzureKeyVaultSeal(KmsSeal):
             ciphertext = b64decode(ciphertext + b"=" * (-len(ciphertext) % 4), altchars=b"-_", validate=True)
         return self.decrypt(f"{self._key}/{key_id}", ciphertext)
 
+    @override
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt with the Key Vault key version named ``key``. Raises WrongSealKey if the service returns 400."""
         try:

@@ -1,7 +1,5 @@
 """A client for Azure Key Vault and Managed HSM."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

@@ -1,10 +1,8 @@
 """Auto-unseal with Google Cloud Key Management Service (KMS)."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Mapping
-from typing import ClassVar, Self
+from typing import ClassVar, Self, override
 
 from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
@@ -36,6 +34,7 @@ class GcpCkmsSeal(KmsSeal):
         name = f"projects/{project}/locations/{region}/keyRings/{ring}/cryptoKeys/{key}"
         return cls(name, CloudKms(rest.Transport(), server_credentials=ANYWHERE, file=credentials, endpoint=endpoint))
 
+    @override
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         """Encrypt with Google Cloud KMS, and return the resource name of the key version that it used and the
         ciphertext.
@@ -43,9 +42,11 @@ class GcpCkmsSeal(KmsSeal):
         response = self._kms.request(self._key, ":encrypt", {"plaintext": b64encode(plaintext).decode()})
         return rest.text_field(response, "name"), rest.bytes_field(response, "ciphertext")
 
+    @override
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(self._key, ciphertext)
 
+    @override
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt with the Cloud KMS key to which the version ``key`` belongs. Raises WrongSealKey if the service
         returns 400.

@@ -1,7 +1,5 @@
 """A client for Google Cloud Key Management Service."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from urllib.parse import quote

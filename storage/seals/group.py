@@ -1,7 +1,5 @@
 """The auto-unseal seals of a server. Each wraps the root key, and any one of them can unseal the server."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from base64 import b64encode

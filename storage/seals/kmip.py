@@ -1,10 +1,8 @@
 """Auto-unseal with a key management server that supports KMIP."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping
-from typing import ClassVar, Self
+from typing import ClassVar, Self, override
 from urllib.parse import urlsplit
 
 from ...common.errors import InvalidRequest
@@ -63,6 +61,7 @@ class KmipSeal(KmsSeal):
         except (OSError, ValueError) as error:
             raise InvalidRequest(f'seal "kmip": {error}') from None
 
+    @override
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         """Encrypt on the KMIP server over a new connection, and return the key's ID and the ciphertext."""
         from .kmip_request import Connection
@@ -70,9 +69,11 @@ class KmipSeal(KmsSeal):
         with Connection.connect(*self._server) as connection:
             return self._key, connection.encrypt(self._key, plaintext)
 
+    @override
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(key_id or self._key, ciphertext)
 
+    @override
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt on the KMIP server over a new connection, with the key whose ID is ``key``."""
         from .kmip_request import Connection

@@ -1,7 +1,5 @@
 """Requests in the Key Management Interoperability Protocol (OASIS KMIP, versions 1.2 to 1.4) to encrypt and decrypt."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,16 +1,12 @@
 """The base class of seals whose key never leaves a cloud KMS or a hardware security module (HSM)."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from ...common.errors import StoreError
 from . import WrongSealKey
-
-_T = TypeVar("_T")
 
 REQUEST_SECONDS = 10.0  # timeout for one request to the KMS or HSM
 _OPERATION_TIMEOUT_SECONDS = 30.0  # an operation may need several requests
@@ -82,7 +78,7 @@ class KmsSeal(ABC):
     async def close(self) -> None:  # noqa: B027 # few have anything to close
         """Do nothing by default: connections are closed after each operation, or when the process exits."""
 
-    async def _run_with_timeout(self, operation: Callable[[], _T]) -> _T:
+    async def _run_with_timeout[T](self, operation: Callable[[], T]) -> T:
         """Run a blocking operation in a worker thread. Raises StoreError if it times out."""
         try:
             async with asyncio.timeout(_OPERATION_TIMEOUT_SECONDS):

@@ -1,7 +1,5 @@
 """Signs requests to Oracle Cloud (OCI): version 1, based on draft-cavage-http-signatures-08 with RSA-SHA256."""
 
-from __future__ import annotations
-
 import configparser
 import hashlib
 import os

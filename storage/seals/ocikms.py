@@ -1,12 +1,10 @@
 """Auto-unseal with Oracle Cloud Infrastructure (OCI) KMS."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from collections.abc import Mapping
 from email.utils import formatdate
 from functools import cached_property
-from typing import ClassVar, Self
+from typing import ClassVar, Self, override
 from urllib.parse import urlsplit
 
 import orjson
@@ -49,6 +47,7 @@ class OciKmsSeal(KmsSeal):
             raise InvalidRequest(f"auth_type_api_key: {error}") from None
         return cls(key, endpoint)
 
+    @override
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         """Encrypt with OCI KMS. Return the key's ID and version, separated by a space, and the ciphertext."""
         response = self._call("encrypt", {"keyId": self._key, "plaintext": b64encode(plaintext).decode()})
@@ -56,9 +55,11 @@ class OciKmsSeal(KmsSeal):
             response, "ciphertext"
         ).encode()
 
+    @override
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(self._key, ciphertext)
 
+    @override
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt with the OCI KMS key whose ID is the first word of ``key``. Raises WrongSealKey if the service
         returns 400.

@@ -1,9 +1,7 @@
 """Auto-unseal with an HSM, a smart card or a USB key through PKCS #11 (OASIS, version 2.40)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import TYPE_CHECKING, ClassVar, Self, override
 
 from ...common.errors import InvalidRequest
 from ...common.host.optional_packages import extra
@@ -71,6 +69,7 @@ class Pkcs11Seal(KmsSeal):
         except ValueError as error:
             raise InvalidRequest(f'seal "pkcs11": {error}') from None
 
+    @override
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         """Encrypt with the configured HSM key, generating it first if that is enabled and needed. Return the serialized
         key specification and the ciphertext.
@@ -79,10 +78,12 @@ class Pkcs11Seal(KmsSeal):
             key_spec = self._key_spec.resolve(session, generate=self._generates)
             return str(key_spec), key_spec.encrypt(session, plaintext)
 
+    @override
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         with self._token.session() as session:
             return self._key_spec.resolve(session, generate=False).decrypt(session, ciphertext)
 
+    @override
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         """Decrypt in the HSM with the key that ``key``, a serialized ``KeySpec``, identifies."""
         from .pkcs11_key import KeySpec

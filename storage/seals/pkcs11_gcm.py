@@ -1,7 +1,5 @@
 """AES-GCM with a key in a PKCS #11 token (OASIS, version 2.40, section 2.12.3)."""
 
-from __future__ import annotations
-
 import os
 import struct
 from ctypes import addressof, create_string_buffer

@@ -1,10 +1,8 @@
 """Encryption with a key in a PKCS #11 token. All supported mechanisms detect a changed ciphertext."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import asdict, replace
-from typing import Any, Self
+from typing import Any, Self, override
 from urllib.parse import parse_qsl, urlencode
 
 from cryptography.hazmat.primitives import hashes
@@ -52,6 +50,7 @@ class KeySpec:
     hmac_label: str = ""
     hmac_id: str = ""
 
+    @override
     def __str__(self) -> str:
         return urlencode({name: value for name, value in asdict(self).items() if value})
 

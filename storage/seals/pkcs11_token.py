@@ -1,7 +1,5 @@
 """Sessions with a PKCS #11 token: an HSM, a smart card or a USB key."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

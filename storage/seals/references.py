@@ -1,7 +1,5 @@
 """Settings that name where a secret is: ``env://VARIABLE``, ``file://PATH`` or systemd's ``credential://NAME``."""
 
-from __future__ import annotations
-
 import logging
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Blocking requests to cloud key services, as seals and external keys make them from worker threads."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Coroutine, Mapping

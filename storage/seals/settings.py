@@ -1,7 +1,5 @@
 """The settings of a seal, from its block in the configuration or from environment variables."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar, copy_context

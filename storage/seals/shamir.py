@@ -4,8 +4,6 @@ The shares combine to the unseal key, which wraps the root key. Replacing the sh
 key and one small entry in the store. The data encrypted by the barrier does not change.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import ClassVar, Self

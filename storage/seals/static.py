@@ -3,8 +3,6 @@
 Anyone who has this key and the data can read every secret, so the protection depends on where the key is stored.
 """
 
-from __future__ import annotations
-
 import binascii
 import os
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Auto-unseal with the transit engine of another Caveau, OpenBao or Vault server."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

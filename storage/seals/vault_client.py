@@ -1,7 +1,5 @@
 """A minimal blocking client for another Caveau, OpenBao or Vault server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

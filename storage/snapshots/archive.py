@@ -17,8 +17,6 @@ reject the file.
 In the formats 1 and 2, the state is ``state.sqlite3``: an SQLite file with the tables of ``sqlite_file/schema.py``.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sqlite3

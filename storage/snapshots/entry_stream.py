@@ -1,7 +1,5 @@
 """A stream of entries, as in Vault's snapshots: each is a ``StorageEntry`` message, preceded by its length."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 

@@ -1,7 +1,5 @@
 """Space for the temporary files of snapshots, which are deleted after use."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

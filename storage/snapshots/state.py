@@ -1,7 +1,5 @@
 """Reads the state in a snapshot. The contents are checked before they are trusted."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sqlite3

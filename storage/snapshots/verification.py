@@ -7,8 +7,6 @@ After another line of input it checks the state, and writes another line. It exi
 standard input is then closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

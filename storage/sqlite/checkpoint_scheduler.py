@@ -9,8 +9,6 @@ When the writer has become idle, the WAL is emptied. SQLite drops all commits th
 is a worse place for data than the database file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import sqlite3

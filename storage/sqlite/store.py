@@ -8,8 +8,6 @@ NORMAL with an fdatasync of the WAL for each group was no faster (7,200). It is 
 could no longer be undone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

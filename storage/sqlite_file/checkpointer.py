@@ -6,8 +6,6 @@ commit since the last one. With a single writer, and checkpoints only from here,
 restarts the WAL while some of it remains to be checkpointed.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Everything here blocks on disk I/O, so do not call it on the event loop.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import subprocess
 import sys

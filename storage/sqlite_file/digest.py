@@ -8,8 +8,6 @@ commit writes that page anyway. A new row ID of 1, as after VACUUM, means that t
 """
 # ruff: noqa: S608 - the statements are built from constants
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

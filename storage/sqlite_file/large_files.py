@@ -3,8 +3,6 @@
 Every copy of the data is written through ``IncrementalSyncFile``, so that it fails before the store's own writes do.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sqlite3

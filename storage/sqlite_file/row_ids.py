@@ -9,8 +9,6 @@ A new copy is filled before it gets the row, because appending is faster.
 """
 # ruff: noqa: S608 - the statements are built from constants
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 

@@ -9,8 +9,6 @@ longer than 1,000 bytes on additional pages. A search that met a value of 31 MB 
 compares only numbers.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 FORMAT = 2

@@ -1,7 +1,5 @@
 """Reads the entries of an SQLite store, and provides the statements that write them."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import sqlite3

@@ -4,8 +4,6 @@ SQLite treats the first invalid frame as the end of its WAL, and silently drops 
 that reports this.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import struct
 from collections import Counter

@@ -1,7 +1,5 @@
 """The cache of decrypted entries. It is limited in bytes, and uses second-chance eviction."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from sys import getsizeof
 from typing import Any, Final

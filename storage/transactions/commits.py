@@ -1,7 +1,5 @@
 """Tracks commits in flight, which become visible to readers as soon as the physical store has made them durable."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Collection

@@ -10,8 +10,6 @@ have *precedence*, and a commit that would invalidate what they have read waits 
 A transaction waits only for those of a higher rank, so two never wait for each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress

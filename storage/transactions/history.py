@@ -1,7 +1,5 @@
 """The changes of recent commits, kept as long as a transaction can conflict with them."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterable
 

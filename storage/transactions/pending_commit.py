@@ -1,7 +1,5 @@
 """Operations in progress: commits to the physical store, and reads of values and listings from it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import field

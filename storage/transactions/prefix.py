@@ -1,7 +1,5 @@
 """A storage view that is restricted to a key prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
 from typing import Any
 

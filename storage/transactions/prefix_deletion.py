@@ -1,7 +1,5 @@
 """Deletes all keys under a prefix in small batches, so that requests can run in between."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 

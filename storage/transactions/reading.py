@@ -1,14 +1,12 @@
 """Reads of durable data, through the cache of decrypted entries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import filterfalse
 from time import perf_counter
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, override
 
 from ...common.errors import CorruptEntry, DamagedEntry, DamagedFile, NeedsLeader, ReadOnlyStorage
 from ...framework.concurrency.cooperative_yield import LoopIterationBudget
@@ -63,6 +61,7 @@ class DurableView(ReadView):
         self._scans: set[PendingListing] = set()
         self._turn = LoopIterationBudget()
 
+    @override
     async def get(self, key: str) -> bytes | None:
         """Return the durable value of ``key``, or None. Does not suspend if the value is cached."""
         while True:
@@ -147,6 +146,7 @@ class DurableView(ReadView):
                 with suppress(CorruptEntry):  # the read of this key will report it
                     self.cache.put(key, self._cipher.decrypt(key, ciphertexts[key]))
 
+    @override
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Names:
         """List the durable children of ``prefix``, like ``ReadView.list``."""
         return await self._list(prefix, after, limit, None)

@@ -1,7 +1,5 @@
 """A storage view that is restricted to some keys, without changing their names."""
 
-from __future__ import annotations
-
 from collections.abc import Coroutine, Sequence
 from typing import Any
 

@@ -15,10 +15,7 @@ was changed later, it moves on to the current state, provided that everything it
 Otherwise it raises Conflict. Handlers therefore never see a mixture of two states, even if they are going to run again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import TypeVar, TypeVarTuple
 
 from ...common.errors import Conflict, InvalidRequest, NeedsLeader, RequestTooLarge, Sealed, Unavailable
 from ...framework.metrics import Metrics
@@ -32,8 +29,6 @@ from .transaction import LARGE_VALUE_BYTES, Transaction
 
 __all__ = ["MAX_ATTEMPTS", "Cipher", "Store", "Transaction", "Watch", "unchanged"]
 
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 MAX_ATTEMPTS = 50
 """The number of times that ``Store.run`` attempts a transaction that keeps conflicting."""
@@ -92,7 +87,7 @@ class Store(Commits):
         if self._history:
             self._history.trim(next(iter(self._active))._start if self._active else None)
 
-    async def run(
+    async def run[*Ts, T](
         self, handler: Callable[[Transaction, *Ts], Awaitable[T]], attempts: int = MAX_ATTEMPTS, *args: *Ts
     ) -> T:
         """Run ``handler(txn, *args)`` in a transaction and commit it. After a Conflict, run it again in a new one.

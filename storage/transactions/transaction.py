@@ -1,7 +1,5 @@
 """The reads and writes of one request, which ``Store.commit`` turns into one batch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol

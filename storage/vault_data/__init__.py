@@ -4,8 +4,6 @@
 ``OldBarrier`` decrypts them. The old data is never modified.
 """
 
-from __future__ import annotations
-
 from .barrier import OldBarrier, WrongKeys, combine_unseal_key, unwrap_root_key
 from .blobs import OpensOldData, decrypt_with_seals
 from .copy import EntryCopy, open_copy

@@ -1,7 +1,5 @@
 """Decrypts the entries of an old server."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import struct

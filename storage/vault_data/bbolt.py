@@ -1,7 +1,5 @@
 """Reads bbolt database files, in which Vault's Raft storage keeps its data and its log."""
 
-from __future__ import annotations
-
 import fcntl
 import mmap
 import struct

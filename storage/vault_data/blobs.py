@@ -1,7 +1,5 @@
 """Decrypts values that an old server's auto-unseal seal encrypted: its root key and its recovery key."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol, runtime_checkable
 

@@ -1,7 +1,5 @@
 """A temporary SQLite copy of an old server's entries, still encrypted, that allows random access."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

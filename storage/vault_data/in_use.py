@@ -4,8 +4,6 @@ Such a server has files open only while it reads or writes them. But its command
 names the directory.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Determines how recent old data is, because migrating a stale copy would bring back an outdated state."""
 
-from __future__ import annotations
-
 import os
 import tarfile
 from collections import deque

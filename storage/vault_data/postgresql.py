@@ -1,7 +1,5 @@
 """Reads the table in which ``storage "postgresql"`` of Vault and OpenBao keeps its entries."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

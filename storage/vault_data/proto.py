@@ -1,7 +1,5 @@
 """The Protocol Buffers messages in the seal entries and the Raft storage of Vault and OpenBao."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ...framework.formats.protobuf import Empty, Message, field

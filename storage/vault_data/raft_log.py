@@ -1,7 +1,5 @@
 """Replays the entries of a Raft log that are not yet in ``vault.db``, for example after a crash."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Iterator, Sequence

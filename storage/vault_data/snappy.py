@@ -1,7 +1,5 @@
 """Decompresses framed snappy, in which OpenBao and Vault keep entities and groups."""
 
-from __future__ import annotations
-
 from ...common.formats.varint import decode_varint
 
 _COMPRESSED, _PLAIN = 0, 1

@@ -1,7 +1,5 @@
 """Reads the entries of an old server from a snapshot, or from the directory of a stopped server."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The storage backends of old servers that can be migrated."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol

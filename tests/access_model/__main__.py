@@ -1,7 +1,5 @@
 """Searches for violations or replays a sequence, in the current commit or in a release."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -1,7 +1,5 @@
 """The user who is about to lose access, and who does what they can to prevent that."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from contextlib import contextmanager

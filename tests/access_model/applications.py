@@ -1,7 +1,5 @@
 """Logs in to an application through the OIDC provider, and records what that issues."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from caveau.tests.access_model import manual

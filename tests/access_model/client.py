@@ -1,7 +1,5 @@
 """A synchronous API client for an in-process server. This is the model's only contact with the server's code."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """The credentials that the actors have obtained, and what each of them was derived from."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import math

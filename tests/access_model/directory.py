@@ -1,7 +1,5 @@
 """What an administrator sees of users, grants and secrets at one moment."""
 
-from __future__ import annotations
-
 APPROVERS = "approvers"  # a group that no operation changes
 
 

@@ -3,8 +3,6 @@
 The ledger does not record what happens here, so no other check can follow.
 """
 
-from __future__ import annotations
-
 from itertools import permutations, product
 
 from caveau.tests.access_model import logins

@@ -4,8 +4,6 @@ and what the credential recorded when it was issued decides whether the event is
 ``spare`` is the caller, whose session stays valid. ``kept`` selects what the caller had no permission to revoke.
 """
 
-from __future__ import annotations
-
 from caveau.tests.access_model import manual
 from caveau.tests.access_model.exceptions import MayEnd
 

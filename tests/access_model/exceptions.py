@@ -3,8 +3,6 @@
 A caveat in the manual is not a reason. Nothing here lets a revoked credential work.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

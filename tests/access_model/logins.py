@@ -1,7 +1,5 @@
 """Logs in as a real user would, with the factors that the user holds, and records what that issues."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from caveau.tests.access_model import manual

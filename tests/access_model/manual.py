@@ -1,7 +1,5 @@
 """The manual's table of credentials, which says what revokes and what suspends each kind."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Who has which name, according to the operations so far. The server is never asked who has a name now."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 

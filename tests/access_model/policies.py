@@ -1,7 +1,5 @@
 """The policies that the model writes, and its own implementation of how policies and grants decide a request."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache

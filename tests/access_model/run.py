@@ -1,7 +1,5 @@
 """Performs a sequence of operations on a new server, and checks the rules after each."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, suppress
 

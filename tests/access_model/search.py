@@ -1,7 +1,5 @@
 """Generates random runs, and collects what they find."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from contextlib import closing

@@ -1,7 +1,5 @@
 """One operation in progress: its choices, and the effects that the rules permit it to have."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from caveau.tests.access_model.adversary import RACE, TACTICS, Adversary

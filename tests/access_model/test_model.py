@@ -3,8 +3,6 @@
 The long test derives its seeds from ``CAVEAU_MODEL_SEED``.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

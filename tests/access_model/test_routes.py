@@ -1,7 +1,5 @@
 """The model exercises every kind of credential, and every route that changes access, unless it is exempted here."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Groups of operations. A run uses one or two, because a hole needs several steps that concern the same thing."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

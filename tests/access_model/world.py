@@ -1,7 +1,5 @@
 """The server that every run starts with, its actors, and what the model remembers about it."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Fixtures that run agents in threads of the test process, against a real server."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import time

@@ -1,8 +1,6 @@
 # ruff: noqa: E501 - a template is easier to read on one line
 """Templates that ``bao agent`` and ``caveau agent`` must render identically."""
 
-from __future__ import annotations
-
 SECRETS = {
     "app": {
         "password": 'p"w <&> ä',

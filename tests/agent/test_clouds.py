@@ -1,7 +1,5 @@
 """Agents on cloud instances, with a mock metadata service on loopback."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Applications still get static secrets from the agent's listener while the server is down."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """The agent runs a child process with secrets in its environment."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The owners of the agent's files, and the links that it does not follow."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

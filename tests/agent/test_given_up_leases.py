@@ -1,7 +1,5 @@
 """The agent logs each lease and token that it gives up, with the reason."""
 
-from __future__ import annotations
-
 import json
 import logging
 

@@ -1,7 +1,5 @@
 """When the agent and ``caveau run`` read a secret again."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.agent.held_secret import HeldSecret
 

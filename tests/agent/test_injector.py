@@ -1,7 +1,5 @@
 """The configuration that the agent injector for Kubernetes writes for its two containers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

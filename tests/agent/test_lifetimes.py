@@ -1,7 +1,5 @@
 """Tokens and leases are renewed in time, and replaced when renewing no longer helps."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.agent.config import TemplatesConfig
 from caveau.agent.lifetimes import plan_renewal

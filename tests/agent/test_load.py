@@ -1,7 +1,5 @@
 """The configuration files of Vault's agent, in all their forms."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An agent logs in, and writes its token to files."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

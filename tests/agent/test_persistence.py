@@ -1,7 +1,5 @@
 """With a persistent cache, an agent in a pod resumes with the token and leases of the previous agent."""
 
-from __future__ import annotations
-
 import contextlib
 import stat
 from threading import Thread

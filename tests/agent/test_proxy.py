@@ -1,7 +1,5 @@
 """Applications reach the server through the listener of an agent."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

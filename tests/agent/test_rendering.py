@@ -1,7 +1,5 @@
 """Rendered files are updated when their secrets change."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Binary strings, regular expressions and YAML scalars render to the same bytes as in ``vault agent``."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

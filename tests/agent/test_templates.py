@@ -1,7 +1,5 @@
 """Templates render the same as in ``bao agent``."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

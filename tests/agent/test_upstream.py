@@ -1,7 +1,5 @@
 """How the listeners of an agent reach the server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Field names become environment variables, except for names that could make a process run other code."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """Renews tokens that were migrated from Vault or OpenBao, as ``auth/token/renew`` does."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

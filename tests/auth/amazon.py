@@ -1,7 +1,5 @@
 """A mock of AWS, served by moto, that verifies signatures and policies. Also signs instance identity documents."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import datetime

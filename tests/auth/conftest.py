@@ -1,7 +1,5 @@
 """Fixtures shared by the tests of several auth methods."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import AsyncIterator, Iterator
 

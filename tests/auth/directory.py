@@ -5,8 +5,6 @@ Active Directory also accepts names such as ``ann@house.example`` in place of a 
 ``unicodePwd``; `active_directory` translates them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import ipaddress

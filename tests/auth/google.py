@@ -1,7 +1,5 @@
 """A mock of the Google Cloud APIs that the auth method and the secrets engine use, based on their documentation."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

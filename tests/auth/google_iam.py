@@ -3,8 +3,6 @@
 Changes are eventually consistent: ``delay`` is the number of requests that do not see a new object yet.
 """
 
-from __future__ import annotations
-
 import base64
 import itertools
 import json

@@ -4,8 +4,6 @@ labels. Its roles and bindings are in ``kubernetes_objects``.
 Like a real one, it is strict about media types, accepts only tokens with its own audience, and can rate-limit requests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import http.server

@@ -4,8 +4,6 @@ Responses and messages match Kubernetes 1.34, and so does the order of checks: f
 whether the object exists.
 """
 
-from __future__ import annotations
-
 import copy
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Restricts the network to loopback, so that tests of cloud clients cannot reach another machine by mistake."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import os

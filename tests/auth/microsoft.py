@@ -1,7 +1,5 @@
 """A mock of the Microsoft identity platform, Microsoft Graph and Azure Resource Manager, on one loopback address."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import time

@@ -1,7 +1,5 @@
 """Role definitions and role assignments of Azure's Resource Manager (learn.microsoft.com/rest/api/authorization)."""
 
-from __future__ import annotations
-
 import re
 import uuid
 from collections.abc import Mapping

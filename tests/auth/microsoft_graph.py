@@ -3,8 +3,6 @@
 It validates as strictly as the real API. Each new object is invisible to the next ``delay`` requests that refer to it.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import time

@@ -1,7 +1,5 @@
 """A RADIUS server for tests: a real FreeRADIUS with a few users, on a loopback port of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A migrated token with too little login data can be used, but not renewed."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, LoginRefused
 

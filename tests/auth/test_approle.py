@@ -1,7 +1,5 @@
 """AppRole: roles, secret ids and logins with them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Role IDs and secret IDs that were migrated from Vault or OpenBao still log in."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from typing import Any

@@ -1,7 +1,5 @@
 """AWS: logins of IAM users, roles and EC2 instances, against a server that verifies signatures and policies."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

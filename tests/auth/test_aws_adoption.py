@@ -1,7 +1,5 @@
 """IAM users, roles and EC2 instances still log in after a migration from Vault."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import time

@@ -1,7 +1,5 @@
 """Azure: logins with tokens of managed identities, whose machines are looked up."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

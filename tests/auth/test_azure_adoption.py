@@ -1,7 +1,5 @@
 """Azure identities still log in after a migration from Vault."""
 
-from __future__ import annotations
-
 import time
 
 from caveau.tests.support.adopting import adopt_mount

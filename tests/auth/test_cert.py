@@ -1,7 +1,5 @@
 """TLS certificate logins: matching of entries, revocation, and token renewal."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """Clients log in with the same certificates after a migration from Vault or OpenBao."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import pytest

@@ -1,7 +1,5 @@
 """Google Cloud: logins of service accounts and instances, which are looked up."""
 
-from __future__ import annotations
-
 import json
 import time
 

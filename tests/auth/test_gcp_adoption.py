@@ -1,7 +1,5 @@
 """Google Cloud service accounts and instances still log in after a migration from Vault."""
 
-from __future__ import annotations
-
 import json
 import time
 

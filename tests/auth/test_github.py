@@ -1,7 +1,5 @@
 """GitHub token logins, against a local mock of the documented GitHub API."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, LoginRefused, PermissionDenied
 from caveau.tests.server.harness import Server

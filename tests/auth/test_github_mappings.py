@@ -1,7 +1,5 @@
 """An empty mapping differs from a missing one."""
 
-from __future__ import annotations
-
 
 def write_and_read_mapping(api, mapping):
     api.write("sys/auth/github", {"type": "github"})

@@ -1,7 +1,5 @@
 """A userpass user can keep an Argon2id hash from another system until their first login."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidCredentials, InvalidRequest
 from caveau.tests.server.harness import Server

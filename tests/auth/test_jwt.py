@@ -1,7 +1,5 @@
 """JWT logins: role constraints, claim validation, and the sources of the signing keys."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """Clients log in with the same JWTs after a migration from Vault or OpenBao."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """Logins with JSON web tokens whose role is a CEL program."""
 
-from __future__ import annotations
-
 import time
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Kubernetes: logins with tokens of service accounts, against an API server that reviews them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Deleted service accounts, and a reviewer that Kubernetes rejects."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.auth.kubernetes_api import REVIEWER, kubernetes_api
 from caveau.tests.auth.test_kubernetes import OTHER_RSA

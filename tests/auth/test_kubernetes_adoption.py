@@ -1,7 +1,5 @@
 """Migration of the Kubernetes auth method's settings from Vault and OpenBao."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.adopting import adopt_mount
 

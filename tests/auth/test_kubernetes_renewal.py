@@ -1,7 +1,5 @@
 """Kubernetes: a token is renewed unless the API server reports that its service account is gone."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import partial

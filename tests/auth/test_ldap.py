@@ -1,7 +1,5 @@
 """LDAP logins against a real ``slapd``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Migration of the auth methods that rely on an external user directory: ldap, radius, okta and github."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.support.adopting import adopt_mount

@@ -1,7 +1,5 @@
 """OIDC logins. The provider is a second Caveau server, and the tests play the role of the user's browser."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

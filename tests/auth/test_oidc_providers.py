@@ -1,7 +1,5 @@
 """OIDC logins at providers that differ in client authentication and in their userinfo endpoint."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import jwt

@@ -1,7 +1,5 @@
 """Okta logins, against a local TLS mock of the documented Authentication API."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

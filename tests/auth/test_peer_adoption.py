@@ -1,7 +1,5 @@
 """The auth methods of a real OpenBao return the same responses after a migration from its snapshot."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import AsyncIterator

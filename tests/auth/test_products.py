@@ -1,7 +1,5 @@
 """``provider_config``: groups and claims that some OpenID providers do not put into their tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

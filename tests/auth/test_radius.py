@@ -1,7 +1,5 @@
 """RADIUS logins against a real FreeRADIUS."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Userpass: users, their passwords, and logins with them."""
 
-from __future__ import annotations
-
 import bcrypt
 import pytest
 from caveau.common.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied

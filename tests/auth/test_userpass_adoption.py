@@ -1,7 +1,5 @@
 """Users still log in with their passwords after a migration from Vault or OpenBao."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import bcrypt

@@ -1,7 +1,5 @@
 """Tables of malformed requests, with the status codes that Caveau must return and that OpenBao 2.7.2 returns."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Fixtures that provide a running server for bad input and check after each test that it is still healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import hvac

@@ -1,7 +1,5 @@
 """Seeds for the parsers that run before a request has a route: HTTP, bodies, the PROXY protocol and TLS."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import ssl

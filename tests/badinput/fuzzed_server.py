@@ -4,8 +4,6 @@ Every external service is one local stub, and the signatures of cloud logins nev
 server contact another machine.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import http.server

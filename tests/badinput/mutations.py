@@ -4,8 +4,6 @@ A seed is a tree of dictionaries, lists, scalars and `Encoded` layers, such as C
 changes one node, and the layers around it are then encoded and signed, so the change reaches the innermost parser.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

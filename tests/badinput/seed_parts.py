@@ -1,7 +1,5 @@
 """The form of a seed, and the signed documents that several seeds contain."""
 
-from __future__ import annotations
-
 import time
 from base64 import urlsafe_b64decode
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A seed is a function of the server, because nonces, challenges and codes work only once.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import json

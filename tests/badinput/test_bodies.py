@@ -1,7 +1,5 @@
 """Oversized bodies are rejected while they arrive, and numbers are either stored exactly or rejected."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

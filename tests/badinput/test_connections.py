@@ -1,7 +1,5 @@
 """Tests with clients that misuse the connection: slow clients, abrupt disconnects and pipelined requests."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

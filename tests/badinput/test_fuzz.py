@@ -4,8 +4,6 @@ Each seed is sent unchanged, with each bomb in each of its layers, and with seed
 try CAVEAU_FUZZ_MUTATIONS (default 500) for each seed, chosen by CAVEAU_FUZZ_SEED.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

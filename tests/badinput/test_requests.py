@@ -1,7 +1,5 @@
 """Malformed requests are rejected with an appropriate status, never with a server error, and do no harm."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

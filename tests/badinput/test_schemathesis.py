@@ -3,8 +3,6 @@
 The default run is small enough for CI. CAVEAU_FUZZ_EXAMPLES=200 tries more examples, with different input on each run.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import ExitStack, suppress
 

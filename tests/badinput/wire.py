@@ -1,7 +1,5 @@
 """A raw-socket HTTP/1.1 client, for requests that client libraries would not send."""
 
-from __future__ import annotations
-
 import http.client
 import select
 import socket

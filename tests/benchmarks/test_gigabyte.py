@@ -1,7 +1,5 @@
 """Runs every phase of the gigabyte benchmark on a small data set and checks correctness, not speed."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Fixtures that run ``caveau`` in this process with a clean environment, and the real ``bao`` for comparison."""
 
-from __future__ import annotations
-
 import datetime
 import io
 import ipaddress

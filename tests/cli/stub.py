@@ -1,7 +1,5 @@
 """A small HTTP server that returns canned responses and records the requests it receives."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socketserver

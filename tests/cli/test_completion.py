@@ -1,7 +1,5 @@
 """Shell completion of commands, flags, paths and names, as bash invokes it."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The seed secrets of a dev server keep their values exactly as written."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.dev_seed import load_seed
 from caveau.cli.errors import CommandError

@@ -1,7 +1,5 @@
 """Reading and writing ``.env`` files. The UI's tests use the same vectors."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

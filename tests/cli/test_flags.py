@@ -1,7 +1,5 @@
 """Flags are parsed as Go parses them."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.flags import Flag, UsageError, misplaced_flags, parse
 from hypothesis import given

@@ -1,7 +1,5 @@
 """``policy fmt`` formats like ``bao policy fmt`` and never changes the meaning."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from pathlib import Path

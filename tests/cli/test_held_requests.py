@@ -1,7 +1,5 @@
 """A request that waits for an approval never looks done, whichever command has sent it."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """After common errors, the CLI suggests what to do next. Hints change neither standard output nor exit codes."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.hints import suggest_commands
 from caveau.cli.tree import ROOT

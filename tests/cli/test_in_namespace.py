@@ -1,7 +1,5 @@
 """Runs every command that takes ``-namespace`` in a namespace of a real server."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

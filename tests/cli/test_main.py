@@ -1,7 +1,5 @@
 """The CLI as a whole: dispatch, exit codes, streams and startup."""
 
-from __future__ import annotations
-
 import gc
 import io
 import json

@@ -1,7 +1,5 @@
 """``login -method=oidc`` where the browser does not return to the command."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.http.client import Client, ClientError
 from caveau.cli.http.settings import Settings

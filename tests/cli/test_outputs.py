@@ -1,7 +1,5 @@
 """Any kind of output path is either written without changing its type, or left untouched."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -9,8 +9,6 @@ Times, identifiers, tokens and the name of the binary are normalized. For the li
 not compared, because Caveau has its own wording there.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.metadata
 import json

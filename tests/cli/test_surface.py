@@ -1,7 +1,5 @@
 """Every client command and flag of the reference CLI is declared, with the same type."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

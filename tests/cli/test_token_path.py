@@ -1,7 +1,5 @@
 """``BAO_TOKEN_PATH`` replaces the default token file."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

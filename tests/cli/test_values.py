@@ -1,7 +1,5 @@
 """Go-compatible formatting of values as text, tables, JSON and YAML."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 ``vault_flags.txt`` has a line for each command. ``HTTP`` stands for the flags that all commands with requests have.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from caveau.cli.command import Group, find_command

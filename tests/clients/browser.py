@@ -1,7 +1,5 @@
 """A headless browser driven through the W3C WebDriver protocol. It can reach only the loopback address."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Fixtures for client library tests, which run against Caveau and also against OpenBao to validate the tests."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """A server made by ``caveau setup``, and real applications that log in through it. All listen only on loopback."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The sources of a home server's certificate other than its own CA: lego with Pebble, and Caddy."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import ssl

@@ -9,8 +9,6 @@ Browsers allow passkeys only on a host name, so the tests open the web UI at ``l
         log_in_with_passkey(chromium)
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any
 from urllib.parse import parse_qs, urlsplit

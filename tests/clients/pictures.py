@@ -3,8 +3,6 @@
 apt-get install fonts-inter fonts-jetbrains-mono && .venv/bin/python -m caveau.tests.clients.pictures
 """
 
-from __future__ import annotations
-
 import base64
 import io
 import tempfile

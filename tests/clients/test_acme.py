@@ -1,7 +1,5 @@
 """certbot and lego obtain, renew and revoke certificates from a PKI mount, with each challenge type they support."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """Transit auto-unseal in both directions: Caveau with OpenBao's transit engine, and OpenBao with Caveau's."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from caveau.tests.support.peers import CAVEAU, bao_binary, bao_server, caveau_server, server_at

@@ -1,7 +1,5 @@
 """With auto-unseal, the ``bao operator`` commands print the same output for Caveau as for OpenBao."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A running cluster migrates from Shamir to auto-unseal, and then auto-unseals after all its nodes are killed."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

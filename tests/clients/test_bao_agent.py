@@ -1,7 +1,5 @@
 """The real ``bao agent`` and ``caveau agent`` render a secret and renew their token, using the same configuration."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import subprocess

@@ -2,8 +2,6 @@
 leases.
 """
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from pathlib import Path

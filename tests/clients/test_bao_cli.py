@@ -20,8 +20,6 @@ command of each kind, and those for which ``caveau`` prints its own messages. ``
 ``tests/cli/test_peer.py`` compares it with ``bao`` byte for byte.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.metadata
 import io

@@ -1,7 +1,5 @@
 """The real ``bao operator raft snapshot`` saves and restores Caveau, on Raft and on SQLite, as it does OpenBao."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, suppress

@@ -1,7 +1,5 @@
 """Runs the commands of Vault's certificate tutorials in a shell in which ``vault`` is the ``caveau`` binary."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

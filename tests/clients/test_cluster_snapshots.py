@@ -1,7 +1,5 @@
 """In a cluster of three server processes, a snapshot restored through any node takes effect on all of them."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The browser reaches Caveau only through a login listener.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

@@ -3,8 +3,6 @@
 ``.ci/release`` also runs this with newer versions of Caddy.
 """
 
-from __future__ import annotations
-
 import contextlib
 from urllib.parse import parse_qsl, urlencode, urlsplit
 

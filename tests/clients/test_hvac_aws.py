@@ -1,7 +1,5 @@
 """hvac against the AWS secrets engine: the calls in hvac's own tests, and credential generation."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 

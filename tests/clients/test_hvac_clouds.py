@@ -1,7 +1,5 @@
 """hvac against the AWS, Azure and GCP auth methods."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 

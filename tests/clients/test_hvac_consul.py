@@ -1,7 +1,5 @@
 """hvac against the Consul secrets engine."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from caveau.tests.support.acl_servers import FakeConsul, run_fake_server

@@ -1,7 +1,5 @@
 """hvac against the cubbyhole secrets engine."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 

@@ -1,7 +1,5 @@
 """hvac against the database secrets engine."""
 
-from __future__ import annotations
-
 import hvac
 from caveau.tests.support.postgresql import Cluster
 

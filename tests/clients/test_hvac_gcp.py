@@ -1,7 +1,5 @@
 """hvac against the Google Cloud secrets engine, covering every method that hvac has for it."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """hvac against the identity engine: entities, aliases, groups, and the policies that a login inherits from them."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from caveau.tests.support.peers import Server

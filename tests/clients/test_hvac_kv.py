@@ -1,7 +1,5 @@
 """hvac against both versions of the KV secrets engine, covering every method that hvac has for them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hvac

@@ -1,7 +1,5 @@
 """The LDAP secrets engine with the calls in hvac's own tests and the requests of the Terraform provider."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from hvac.exceptions import InvalidPath, InvalidRequest

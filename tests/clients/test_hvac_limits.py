@@ -1,7 +1,5 @@
 """hvac against rate limit quotas, including the exception that it raises when a limit is exceeded."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from hvac.exceptions import InvalidPath, InvalidRequest, RateLimitExceeded

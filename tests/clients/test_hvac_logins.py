@@ -1,7 +1,5 @@
 """hvac against the userpass and AppRole auth methods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import hvac

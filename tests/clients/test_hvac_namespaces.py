@@ -1,7 +1,5 @@
 """hvac with namespaces: the client's ``namespace=`` argument, and namespace management."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import hvac

@@ -1,7 +1,5 @@
 """hvac against the Nomad secrets engine, for which it has only the generic methods."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from caveau.tests.support.acl_servers import FakeNomad, run_fake_server

@@ -1,7 +1,5 @@
 """hvac against the PKI secrets engine, covering every method from root CA generation to leaf certificates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import hvac

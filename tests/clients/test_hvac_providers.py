@@ -1,7 +1,5 @@
 """hvac against the auth methods that trust an identity provider: JWT, OIDC, GitHub, Okta and Kubernetes."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit

@@ -1,7 +1,5 @@
 """The RabbitMQ secrets engine with hvac and with the requests of the Terraform provider."""
 
-from __future__ import annotations
-
 import json
 
 import hvac

@@ -1,7 +1,5 @@
 """hvac against the seal lifecycle: initialise, unseal, seal, rotate, rekey and generate a root token."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from dataclasses import dataclass

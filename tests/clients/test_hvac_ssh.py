@@ -1,7 +1,5 @@
 """hvac against the SSH secrets engine."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from cryptography.hazmat.primitives import serialization

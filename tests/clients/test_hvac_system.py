@@ -2,8 +2,6 @@
 statuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import hvac

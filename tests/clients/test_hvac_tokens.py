@@ -1,7 +1,5 @@
 """hvac against the token auth method."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import hvac

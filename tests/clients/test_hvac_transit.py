@@ -1,7 +1,5 @@
 """hvac against the transit secrets engine."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 
 import hvac

@@ -1,7 +1,5 @@
 """Browser tests for the HTML report of a ``caveau lab`` experiment."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.simulation.world import simulate_run

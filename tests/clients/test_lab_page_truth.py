@@ -4,8 +4,6 @@ The real state does not come from the lab's trace. The test reads it from each n
 after every message, and before every disk operation.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections import defaultdict

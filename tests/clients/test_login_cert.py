@@ -1,7 +1,5 @@
 """Certificate logins with hvac, ``bao`` and ``caveau``, over a listener that requests client certificates."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import json

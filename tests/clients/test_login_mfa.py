@@ -1,7 +1,5 @@
 """Login MFA with TOTP codes, using the ``bao`` and ``caveau`` commands against both servers."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

@@ -1,7 +1,5 @@
 """``login -method=oidc`` with ``bao`` and ``caveau``, with the callback going to the command or to the server."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Password logins against real LDAP and RADIUS servers, using hvac, ``bao`` and ``caveau``."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

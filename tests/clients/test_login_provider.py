@@ -1,7 +1,5 @@
 """``caveau login -method=oidc`` with a real browser and a provider built on the ``oidc-provider`` library."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

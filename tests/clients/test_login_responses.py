@@ -1,7 +1,5 @@
 """How the web UI, as the authorization endpoint of the OIDC provider, returns its responses to an application."""
 
-from __future__ import annotations
-
 import queue
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

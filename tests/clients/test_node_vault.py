@@ -1,7 +1,5 @@
 """Runs `node/session.js`, a node-vault client, against an uninitialised server."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Authlib runs the authorization code flow with PKCE, and PyJWT verifies the tokens against the published keys.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import urllib.parse

@@ -1,7 +1,5 @@
 """The pages for users, applications, machines and tokens change only what was edited, and say what happened."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

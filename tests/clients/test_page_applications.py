@@ -1,7 +1,5 @@
 """Real applications, added in the web UI, log in through Caveau with a passkey, refresh their tokens and log out."""
 
-from __future__ import annotations
-
 import json
 
 import hvac

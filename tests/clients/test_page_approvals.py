@@ -1,7 +1,5 @@
 """The web UI never shows a request as done that waits for an approval, or that has failed after one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The flows of a family member and of a secret's page, in each browser engine."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

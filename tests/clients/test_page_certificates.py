@@ -1,7 +1,5 @@
 """Certificates in the web UI: first-time setup, issuance, and the management of a CA's roles and issuers."""
 
-from __future__ import annotations
-
 import time
 from urllib.parse import unquote
 

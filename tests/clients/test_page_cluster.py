@@ -1,7 +1,5 @@
 """The web UI's view of a Raft cluster, in a real browser."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A confirmation in the web UI says what the server will do, and an undo or a deletion acts only on what was shown."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server

@@ -1,7 +1,5 @@
 """The dashboard, as a family member and as the administrator of a new server see it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A client certificate from the web UI, used with the proxy configuration of the guide."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

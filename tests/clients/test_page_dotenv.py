@@ -1,7 +1,5 @@
 """Importing and exporting ``.env`` files in the web UI. ``ui/tests/secrets/dotenv.test.ts`` covers the syntax."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli import dotenv
 from caveau.tests.support.waiting import until

@@ -1,7 +1,5 @@
 """The forms that the web UI generates from an engine's OpenAPI document."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.slow

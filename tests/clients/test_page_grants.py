@@ -1,7 +1,5 @@
 """Grants in the web UI: warnings before a change."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.waiting import until
 

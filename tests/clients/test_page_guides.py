@@ -1,7 +1,5 @@
 """Guided setup in the web UI. Each test runs the copied configuration unchanged against the real counterpart."""
 
-from __future__ import annotations
-
 import getpass
 import json
 import os

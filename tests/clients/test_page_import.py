@@ -1,7 +1,5 @@
 """Importing from password managers in the web UI. ``ui/tests/import`` covers the individual formats."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

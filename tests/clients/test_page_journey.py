@@ -4,8 +4,6 @@ The administrator and the user each have a browser that verifies certificates. T
 that it shows. Along the way, the server is restored on another machine.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The web UI guides users with limited permissions to what they can access."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reading, editing and restoring a secret of the size of an imported ``.env`` file."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

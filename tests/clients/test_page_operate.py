@@ -1,7 +1,5 @@
 """Snapshots, the audit log and sealing in the web UI."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 import time

@@ -1,7 +1,5 @@
 """Chromium and Caddy work with a server that has its own CA, after following the web UI's instructions."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """Passkeys in the web UI, with Chromium's virtual authenticator."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import hvac

@@ -1,7 +1,5 @@
 """The policy editor of the web UI."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.slow

@@ -1,7 +1,5 @@
 """The web UI behind real reverse proxies with their own login, and logging in to it through a real OIDC provider."""
 
-from __future__ import annotations
-
 import contextlib
 from urllib.parse import parse_qs, quote, urlsplit
 

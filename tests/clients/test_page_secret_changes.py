@@ -1,7 +1,5 @@
 """The web UI changes the secret that it shows, and only what the user has edited."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

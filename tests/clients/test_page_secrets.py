@@ -1,7 +1,5 @@
 """Operations on whole secrets and mounts in the web UI."""
 
-from __future__ import annotations
-
 import os
 import signal
 from datetime import UTC, datetime, timedelta

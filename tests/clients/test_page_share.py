@@ -1,7 +1,5 @@
 """One-time share links in the web UI."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

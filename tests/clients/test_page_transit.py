@@ -1,7 +1,5 @@
 """Transit keys in the web UI."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.waiting import until
 

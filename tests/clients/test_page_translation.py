@@ -1,7 +1,5 @@
 """The web UI in a browser that translates it."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

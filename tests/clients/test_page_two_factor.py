@@ -1,7 +1,5 @@
 """Two-factor authentication in the web UI."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from caveau.tests.clients.conftest import log_in, log_out, openid_provider

@@ -1,7 +1,5 @@
 """A user's profile, status and administrator label in the web UI."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import hvac

@@ -1,7 +1,5 @@
 """Passkey logins in a cluster, whose nodes each receive some of the requests."""
 
-from __future__ import annotations
-
 import hvac
 import pytest
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator

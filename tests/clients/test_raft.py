@@ -1,7 +1,5 @@
 """The operator commands of ``bao`` and ``caveau``, and hvac, against a cluster of two server processes."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Operator tasks with real clients on a cluster of three processes, on Caveau and, for validation, on OpenBao."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

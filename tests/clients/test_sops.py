@@ -1,7 +1,5 @@
 """The real ``sops`` with transit keys, against Caveau and also against OpenBao to validate the tests."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Covers every key type and option that OpenBao has. The reports of the test run show the counts for each.
 """
 
-from __future__ import annotations
-
 import base64
 import datetime
 import http.client

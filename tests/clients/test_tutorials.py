@@ -3,8 +3,6 @@
 Each runs once with ``caveau`` and once with the real ``bao`` as ``vault``, in its own namespace on the shared server.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """During a rolling upgrade of a cluster, no client request is rejected, and no revoked token is accepted."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

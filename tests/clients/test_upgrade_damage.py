@@ -1,7 +1,5 @@
 """A damaged node next to nodes of the previous release."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.released import NEWEST, command

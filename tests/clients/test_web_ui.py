@@ -1,7 +1,5 @@
 """End-to-end and accessibility tests of the web UI at ``/ui/`` in a real browser."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

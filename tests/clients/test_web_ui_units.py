@@ -1,7 +1,5 @@
 """Runs the web UI's unit tests in ``ui/tests``, which cover file handling without a browser."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

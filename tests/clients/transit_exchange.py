@@ -1,7 +1,5 @@
 """The key types and operations that the transit interoperability tests cover."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass, field
 from typing import Any

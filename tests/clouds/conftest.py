@@ -1,7 +1,5 @@
 """Fixtures for testing cloud clients without network access."""
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

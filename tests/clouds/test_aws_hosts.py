@@ -1,7 +1,5 @@
 """Which hosts belong to AWS services, as opposed to AWS customers."""
 
-from __future__ import annotations
-
 import pytest
 from botocore.session import Session
 from caveau.clouds.aws_hosts import PARTITIONS, get_partition, is_service_host, partition_of, regional_host

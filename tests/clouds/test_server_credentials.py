@@ -1,7 +1,5 @@
 """Which endpoints may receive the server's own credentials."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.clouds.server_credentials import check_recipients
 from caveau.common.errors import InvalidRequest

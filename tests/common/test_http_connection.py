@@ -1,7 +1,5 @@
 """The tests of the three clients cover TLS and Unix sockets."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """All HTTP clients follow one proxy rule. ``tests/cli/http/test_proxy.py`` has the forms of ``NO_PROXY``."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Caveau's dataclasses behave like the standard ones, except that only mypy enforces ``frozen``."""
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 from dataclasses import asdict, field, replace

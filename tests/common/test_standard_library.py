@@ -1,7 +1,5 @@
 """The single-file client includes all of ``common``, on hosts that have no libraries."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.common.text import decode_file_text, printable
 

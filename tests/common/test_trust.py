@@ -1,7 +1,5 @@
 """Which server certificates a client trusts, tested with real in-memory TLS handshakes."""
 
-from __future__ import annotations
-
 import datetime
 import ssl
 

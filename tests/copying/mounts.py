@@ -1,7 +1,5 @@
 """Copies a single mount."""
 
-from __future__ import annotations
-
 import asyncio
 
 from caveau.cli.http.async_api import HttpApi

@@ -1,7 +1,5 @@
 """A copy and an export keep how each auth mount treats aliases that differ only in case."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.http.client import response_data
 from caveau.tests.support.peers import bao_server, caveau_server

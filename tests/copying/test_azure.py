@@ -3,8 +3,6 @@
 OpenBao has neither, so the source is another namespace of Caveau, and Vault's raw storage entry is faked.
 """
 
-from __future__ import annotations
-
 from caveau.cli.http.client import Client, response_data
 from caveau.cli.http.settings import Settings
 from caveau.cli.http.transport import parse_address

@@ -1,7 +1,5 @@
 """A machine keeps the names of its certificates through a copy or an export."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.http.client import response_data
 from caveau.tests.support.peers import caveau_server

@@ -2,8 +2,6 @@
 have.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from http.client import HTTPConnection
 from itertools import count

@@ -1,7 +1,5 @@
 """``operator copy`` lists what it cannot bring to the new server. ``tests/cli/moving`` covers logins and secrets."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import count
 

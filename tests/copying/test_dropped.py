@@ -1,7 +1,5 @@
 """``operator copy`` to a real Vault, which ignores restrictions that it does not have."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.http.client import response_data
 from caveau.tests.support.peers import caveau_server, vault_server

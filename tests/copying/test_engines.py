@@ -1,7 +1,5 @@
 """What ``operator copy`` writes for engines that only Vault has. The source server is faked."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

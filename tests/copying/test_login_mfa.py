@@ -1,7 +1,5 @@
 """``operator copy``: a login that requires MFA on the old server is never possible without MFA on the new one."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager

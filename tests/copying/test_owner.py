@@ -1,7 +1,5 @@
 """A copy into a server from ``caveau setup`` neither changes its administrator's access nor gives it to others."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

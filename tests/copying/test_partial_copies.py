@@ -1,7 +1,5 @@
 """``operator copy`` neither lifts a restriction nor destroys data on the new server."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

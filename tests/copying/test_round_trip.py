@@ -3,8 +3,6 @@
 Existing tokens, passwords and ciphertexts must keep working.
 """
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path

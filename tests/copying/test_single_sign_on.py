@@ -1,7 +1,5 @@
 """``operator copy`` with passkeys, and with OIDC clients whose IDs were chosen."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.http.client import Client, response_data
 from caveau.cli.http.settings import Settings

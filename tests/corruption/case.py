@@ -1,7 +1,5 @@
 """One case of the corruption test: damage a file, start the servers, follow their advice, and judge the result."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The servers of the corruption test, and the copies of their files from which every case starts."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import random

@@ -1,7 +1,5 @@
 """The ways in which the corruption test damages a file. They do not depend on the product that wrote it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

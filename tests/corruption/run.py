@@ -5,8 +5,6 @@
 The cases are divided evenly among the setups. ``--keep`` saves the damaged files and the logs of each failed case.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

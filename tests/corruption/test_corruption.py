@@ -5,8 +5,6 @@ cluster loses nothing, and neither does a Raft node that has the end of its log.
 Otherwise, a single node reports each loss that its files reveal.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from .case import INTACT, REPORTED_LOSS, Case

@@ -1,7 +1,5 @@
 """Random rotations whose statement arrives after a failover. It uses only the HTTP API, so it runs on any release."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import secrets

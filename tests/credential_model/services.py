@@ -1,7 +1,5 @@
 """Real PostgreSQL, Redis and OpenLDAP servers. Caveau reaches each through a gate, and the test logs in directly."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

@@ -1,7 +1,5 @@
 """A random sequence of operations on dynamic credentials. It uses only the HTTP API, so it runs on any release."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Compares two responses to the same request, after normalizing values that always differ (IDs, times, tokens)."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from functools import lru_cache

@@ -7,8 +7,6 @@ and ``hvb.`` in Caveau, ``s.`` and ``b.`` in OpenBao).
 A row also applies to the comparison with Vault unless its reason contains the word "Vault".
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Error messages are not compared. The rows of ``intended.py`` whose reason does not mention Vault also apply.
 """
 
-from __future__ import annotations
-
 from .intended import INTENDED, Intended
 
 _ANY = r"status|body|type .*|keys .*|value .*|header .*"

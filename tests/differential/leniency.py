@@ -5,8 +5,6 @@ Vault 2.0.1's status for each request is in ``recorded/leniency.json.xz``. After
     VAULT_RECORD=1 scripts/test tests/differential/test_{leniency,missing_routes}.py -n0 -m 'long or not long'
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import lzma

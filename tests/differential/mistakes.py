@@ -1,8 +1,6 @@
 """Generates mistaken variants of the transcripts' requests: another type for a value, a missing field, an odd path or
 an odd header."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

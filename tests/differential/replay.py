@@ -1,7 +1,5 @@
 """Replays the transcripts against two servers and collects the differences between their responses."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import itertools

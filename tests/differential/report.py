@@ -1,7 +1,5 @@
 """Reports the differences found by a replay, as a table and as agreement percentages."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence

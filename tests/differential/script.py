@@ -24,8 +24,6 @@ setup request until it succeeds or times out.
 ``$name`` is a captured or built-in variable. ``#`` in the first column starts a comment.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Transcript variables for the external services that both sides of a comparison use."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

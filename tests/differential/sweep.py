@@ -5,8 +5,6 @@ token or sudo, and its operations with their body fields. The handwritten transc
 sweep ensures that no operation is missed. `ABSENT` lists what Caveau does not implement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The comparison reports the differences that a client would notice, and no others."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.tests.differential.compare import Response, differences, normalize

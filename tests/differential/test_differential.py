@@ -6,8 +6,6 @@ These comparisons take minutes. On every change, ``test_vault.py`` compares the 
 ``DIFFERENTIAL_REPORT=FILE`` writes the full table of differences to that file.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A dev server logs whatever it accepts and Vault rejects, and nothing that Vault accepts."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

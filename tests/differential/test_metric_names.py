@@ -1,7 +1,5 @@
 """Metrics have the same names, types and labels as in OpenBao and Vault, so that existing dashboards work."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from pathlib import Path

@@ -5,8 +5,6 @@ declare and that Caveau lacked when the file was written. Unknown fields are ign
 explains why ignoring the field loosens no restriction, or states that the field is rejected.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

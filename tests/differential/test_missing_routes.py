@@ -1,7 +1,5 @@
 """The routes with ``not_in_vault`` are those that the OpenAPI document of Vault's community edition lacks."""
 
-from __future__ import annotations
-
 import re
 
 import requests

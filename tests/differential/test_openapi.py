@@ -1,7 +1,5 @@
 """Caveau's OpenAPI document declares everything that OpenBao's does, for every operation that Caveau serves."""
 
-from __future__ import annotations
-
 import json
 import re
 import urllib.request

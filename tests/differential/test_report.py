@@ -1,7 +1,5 @@
 """Tests for transcript parsing and for how the report counts intended differences."""
 
-from __future__ import annotations
-
 from caveau.tests.differential.compare import Difference
 from caveau.tests.differential.intended import Intended
 from caveau.tests.differential.replay import Observation

@@ -1,7 +1,5 @@
 """Caveau's responses match Vault's in status, headers, fields and values, except as listed in ``intended_vault.py``."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from pathlib import Path

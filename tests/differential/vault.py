@@ -6,8 +6,6 @@ changing a case, record its responses again:
     VAULT_RECORD=1 scripts/test tests/differential/test_vault.py
 """
 
-from __future__ import annotations
-
 import hashlib
 import lzma
 import re

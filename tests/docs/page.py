@@ -16,8 +16,6 @@ If it shows none, a write must not warn. ``...`` matches any text or, on its own
 paths in the page are replaced by those of the test's own server and directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Reads which tests verify each security guarantee and each advisory, for the checks and for the site's appendices."""
 
-from __future__ import annotations
-
 import ast
 import tomllib
 from pathlib import Path

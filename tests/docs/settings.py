@@ -1,7 +1,5 @@
 """Generates the settings tables in docs/configuration.md from the configuration fields and their docstrings."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

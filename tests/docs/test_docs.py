@@ -3,8 +3,6 @@
 ``CAVEAU_UPDATE_DOCS=1 pytest tests/docs`` rewrites the generated sections.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

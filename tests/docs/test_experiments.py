@@ -1,7 +1,5 @@
 """The experiments in the documentation produce the documented results."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 

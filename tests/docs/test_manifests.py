@@ -1,7 +1,5 @@
 """Validates the documentation's manifests against the Kubernetes schemas or the fields of custom resources."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The generated list of metrics agrees with what a server exports."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.scripts.site_metrics import described_metrics, has_name

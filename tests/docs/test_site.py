@@ -3,8 +3,6 @@
 The tests build the site, which fails on a broken link. If ``CAVEAU_SITE`` is set, they use the site in that directory.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import os

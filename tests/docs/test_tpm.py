@@ -1,7 +1,5 @@
 """The manual's command for keeping the unseal key in a TPM, on a software TPM."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

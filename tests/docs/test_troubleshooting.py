@@ -1,7 +1,5 @@
 """The pages for troubleshooting quote only messages that the code still produces."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

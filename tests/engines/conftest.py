@@ -1,7 +1,5 @@
 """Fixtures that run an engine on a real in-memory store, and call it as the request pipeline does."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import CaveauError, InvalidRequest, NotFound, UnsupportedOperation
 from caveau.engines.cubbyhole import Cubbyhole

@@ -1,7 +1,5 @@
 """Tests that username templates support the documented functions, and nothing else."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

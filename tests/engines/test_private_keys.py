@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.engines.private_keys import load_private_key
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey

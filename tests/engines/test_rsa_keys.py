@@ -1,7 +1,5 @@
 """Validation of imported RSA private keys."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.engines.rsa_keys import is_consistent
 from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR

@@ -1,7 +1,5 @@
 """Tests for the TOTP engine: generating codes, and validating each code at most once."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Tests that TOTP keys migrated from Vault and OpenBao generate the same codes."""
 
-from __future__ import annotations
-
 from caveau.tests.support.adopting import adopt_mount
 
 KEY = {

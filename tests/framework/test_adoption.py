@@ -1,7 +1,5 @@
 """How the function that migrates an engine's data is looked up."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.engines.totp import TotpKeys
 from caveau.engines.totp_adoption import adopt

@@ -1,7 +1,5 @@
 """Kinds of leases, as engines declare them."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import UnsupportedOperation
 from caveau.framework import Context, Engine, Intent, Lease, Request, recover, renew, revoke

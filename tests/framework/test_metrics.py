@@ -1,7 +1,5 @@
 """Counters, timings and gauges, and their aggregation over intervals."""
 
-from __future__ import annotations
-
 import math
 import statistics
 

@@ -1,7 +1,5 @@
 """A plugin whose restriction would be skipped is rejected when it is loaded."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

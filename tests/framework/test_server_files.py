@@ -1,7 +1,5 @@
 """Which files of the server a mount may use."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import (
     InvalidRequest,

@@ -1,7 +1,5 @@
 """Settings are declared once, in the stored record. Request parameters, responses and storage are derived from it."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Older and newer server versions can read each other's stored records."""
 
-from __future__ import annotations
-
 import json
 from typing import Annotated, Any
 

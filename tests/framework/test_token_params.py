@@ -1,7 +1,5 @@
 """The ``token_*`` settings: written under new and old names, checked, stored and shown."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

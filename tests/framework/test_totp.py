@@ -1,7 +1,5 @@
 """One-time passwords: the vectors of the RFCs, and codes that an app can read."""
 
-from __future__ import annotations
-
 import base64
 import struct
 

@@ -1,7 +1,5 @@
 """Helpers that render the Helm chart and inspect the resulting objects."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -3,8 +3,6 @@
 These tests do not use a cluster.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The chart's ``helm test``, and the hook that creates its secrets."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """On which ports a real Traefik serves the chart's Ingress."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -3,8 +3,6 @@
 They get the files, environment variables and arguments that Kubernetes would give them.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

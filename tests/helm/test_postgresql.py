@@ -1,7 +1,5 @@
 """Checks the chart's PostgreSQL variant as Helm renders it. ``test_nodes.py`` runs its pods."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 

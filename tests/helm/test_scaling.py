@@ -1,7 +1,5 @@
 """Which upgrades of the Helm chart may reduce the number of pods."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import suppress
 

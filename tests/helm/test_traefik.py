@@ -1,7 +1,5 @@
 """Traefik returns 500 unless the Service names a ServersTransport that trusts the server."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from caveau.tests.docs.test_manifests import PAGES, manifests

@@ -1,7 +1,5 @@
 """Tests ``helm upgrade`` against a real API server, which the chart needs to look up the installed objects."""
 
-from __future__ import annotations
-
 import base64
 import subprocess
 

@@ -1,7 +1,5 @@
 """Values files for the official Vault chart install Caveau, and each value keeps its meaning."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

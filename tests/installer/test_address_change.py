@@ -1,7 +1,5 @@
 """Renames, restores and external certificates, with real servers."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer, served_certificate
 from caveau.tests.installer.machine import Machine

@@ -1,7 +1,5 @@
 """How the flags choose the address and the source of TLS, and the configuration that results."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 

@@ -1,7 +1,5 @@
 """``caveau setup -new-password`` for an administrator whose account has changed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

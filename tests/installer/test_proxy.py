@@ -3,8 +3,6 @@
 The server, the visitors and the containers are all in the network namespace of the test's own Docker daemon.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The steps of "Use the server's own CA with Caddy" in docs/home.md, in a network namespace with the real Caddy."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """``caveau setup``, as a first-time user runs it on a new machine without systemd."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

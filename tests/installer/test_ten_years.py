@@ -1,7 +1,5 @@
 """A server from ``caveau setup`` runs for more than ten years, with a clock that is often wrong."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

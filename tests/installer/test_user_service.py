@@ -1,7 +1,5 @@
 """``caveau setup`` without root, on a machine with systemd: the server runs as a user service."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

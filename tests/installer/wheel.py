@@ -3,8 +3,6 @@
 ``caveau setup`` would copy, compile and checksum the development environment, which takes minutes on each machine.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import shutil

@@ -1,7 +1,5 @@
 """The contract for ``lint-imports`` that keeps privileged modules inside the kernel and the trusted infrastructure."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from importlib.util import resolve_name

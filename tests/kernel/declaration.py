@@ -1,7 +1,5 @@
 """Reads server/kernel.toml. Every path in this module is relative to the repository root."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterable

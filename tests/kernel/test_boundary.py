@@ -1,7 +1,5 @@
 """The import contract of the kernel. ``tests/server/wiring/test_services.py`` tests what handlers get at run time."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import grimp

@@ -1,7 +1,5 @@
 """Random arrivals, and the simulation against queueing theory."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from statistics import fmean, stdev
 

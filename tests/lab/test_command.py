@@ -1,7 +1,5 @@
 """``caveau lab`` from the command line."""
 
-from __future__ import annotations
-
 import csv
 import json
 import os

@@ -1,7 +1,5 @@
 """The latency breakdown and the predicted savings, checked against simulated runs."""
 
-from __future__ import annotations
-
 from functools import cache
 from statistics import median
 

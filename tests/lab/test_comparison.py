@@ -1,7 +1,5 @@
 """Statistical significance of differences between runs."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The text report alone explains the outcome of a run."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.experiments.outcomes import Outcome, summarize_runs
 from caveau.lab.explanations import WORDINGS, explain

@@ -1,7 +1,5 @@
 """The ports of lab nodes."""
 
-from __future__ import annotations
-
 import socket
 from itertools import islice
 

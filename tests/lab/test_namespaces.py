@@ -1,7 +1,5 @@
 """Network namespaces, on machines with permission to create them."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

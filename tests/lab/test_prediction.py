@@ -1,7 +1,5 @@
 """The latency model, on inputs with known results."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A relayed link delivers data late, complete and in order."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

@@ -1,7 +1,5 @@
 """The time for which data has waited in a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Real nodes behind slow links."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.commit import latency_breakdown, typical_commit
 from caveau.lab.experiments.language import parse_experiment

@@ -1,7 +1,5 @@
 """``caveau lab -vary``."""
 
-from __future__ import annotations
-
 import csv
 import json
 

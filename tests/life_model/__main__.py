@@ -1,7 +1,5 @@
 """Searches for lives that break a rule of backups, or replays one, in the current commit or in a release."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -1,7 +1,5 @@
 """The Hypothesis state machine. Hypothesis enables a random subset of the steps in each run (swarm testing)."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The real server in this process, built from a configuration file. It must also work with releases since 0.7.0."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The rules of backups. One is part of all: a problem is listed whenever a rule does not hold, and only then."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from math import inf
 

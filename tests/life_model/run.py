@@ -1,7 +1,5 @@
 """Runs one life. A sequence is its setup, followed by steps such as ``{"do": "wait", "days": 2}``."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """What happens in a server's life. A step that does not apply does nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """A server with its destinations and its owner, and what the model knows about them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

@@ -12,8 +12,6 @@ Code that a test runs in another process is not mutated.
 A mutant can disable the check of a path or an address, so prefer a disposable machine without network access.
 """
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import os

@@ -1,7 +1,5 @@
 """Generates the mutants of some lines of a source file, and activates one in the running process."""
 
-from __future__ import annotations
-
 import ast
 import re
 import textwrap

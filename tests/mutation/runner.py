@@ -4,8 +4,6 @@ The tests run once without a mutant, to learn which lines each one executes. The
 It runs only the tests that execute the mutated statement, and exits at the first failure.
 """
 
-from __future__ import annotations
-
 import enum
 import gc
 import multiprocessing

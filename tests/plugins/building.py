@@ -1,7 +1,5 @@
 """Builds the test plugins, which are written in Go with Vault's SDK."""
 
-from __future__ import annotations
-
 import fcntl
 import functools
 import hashlib

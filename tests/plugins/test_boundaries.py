@@ -1,7 +1,5 @@
 """An external plugin gets no token, cannot have one created, and learns when the store fails."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

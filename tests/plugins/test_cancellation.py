@@ -1,7 +1,5 @@
 """A login is cancelled when its client disconnects. Other calls are not, because that could lose a credential."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A plugin runs only on the active node of a cluster, whichever node receives the request."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from dataclasses import replace

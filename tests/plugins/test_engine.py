@@ -1,8 +1,6 @@
 """A secrets engine that an external plugin provides, in a complete server. The tests of ``sys/plugins/catalog`` have
 Vault's responses to the same requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The verified copy of a plugin's binary."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Plugins that crash, hang or fail to start. Callers get the reason, and unfinished work is rolled back."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

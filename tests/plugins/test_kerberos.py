@@ -1,7 +1,5 @@
 """HashiCorp's own plugin for Kerberos, with its client, a real key distribution center and a real directory."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

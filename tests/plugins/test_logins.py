@@ -1,7 +1,5 @@
 """An auth method that an external plugin provides."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

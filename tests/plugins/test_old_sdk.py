@@ -1,7 +1,5 @@
 """A plugin built with the SDK of Vault 1.12, which lacks newer methods and does not tag its storage calls."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

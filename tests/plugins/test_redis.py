@@ -1,7 +1,5 @@
 """HashiCorp's own plugin for Redis, with a real Redis."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 

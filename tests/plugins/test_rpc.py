@@ -1,7 +1,5 @@
 """gRPC over HTTP/2, between two of our connections in memory, and with peers that violate the protocol."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

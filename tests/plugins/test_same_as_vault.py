@@ -1,7 +1,5 @@
 """HashiCorp's own plugins return the same responses in Caveau as in Vault 2.0.1."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What plugins receive must stay the same across releases, and within what Go can represent."""
 
-from __future__ import annotations
-
 import hashlib
 from types import SimpleNamespace
 

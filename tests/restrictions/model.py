@@ -1,7 +1,5 @@
 """Describes the restricting fields of an engine and its modes, and tries each field in each mode."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field

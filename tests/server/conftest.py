@@ -1,7 +1,5 @@
 """Shared fixtures: in-process servers without an HTTP layer, and a test CA that writes PEM files."""
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Damages the entries of an in-process server, as a bad disk would."""
 
-from __future__ import annotations
-
 from caveau.tests.server.harness import Server
 
 

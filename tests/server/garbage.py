@@ -5,8 +5,6 @@ worker processes. On SIGUSR1, a process writes the cycles that the collector wou
 ``collect_cycles``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

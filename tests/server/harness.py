@@ -1,7 +1,5 @@
 """A complete server without the HTTP layer, backed by an in-memory store and a fake clock."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable

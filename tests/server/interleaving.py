@@ -1,7 +1,5 @@
 """Makes one operation happen in the middle of another, at a chosen point instead of by a race."""
 
-from __future__ import annotations
-
 
 def run_after(monkeypatch, target, method, action):
     """Await ``action()`` once, when the next call of an async method is about to return."""

@@ -1,7 +1,5 @@
 """Runs a lockdown on an in-process server, also while a rotation is pending."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from inspect import iscoroutinefunction
 from typing import Any

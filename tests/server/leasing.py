@@ -1,7 +1,5 @@
 """Engines that issue leases, for tests and benchmarks, and a server with one mounted at ``db/``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any
 

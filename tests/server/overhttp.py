@@ -1,7 +1,5 @@
 """Serves a test server on a loopback listener, with a raw HTTP client that sends requests unmodified."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping

@@ -1,7 +1,5 @@
 """Runs ``caveau server`` as a child process."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

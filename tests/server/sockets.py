@@ -1,7 +1,5 @@
 """Real listeners on loopback, and raw clients that send bytes unmodified."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

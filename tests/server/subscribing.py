@@ -1,7 +1,5 @@
 """A client that subscribes to events, as the Vault Secrets Operator does."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from typing import Any

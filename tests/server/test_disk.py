@@ -1,7 +1,5 @@
 """An attacker who steals the disk finds no plaintext secrets."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import stat

@@ -6,8 +6,6 @@ the request's data in memory, and the collection itself pauses the server.
 Most requests come from the transcripts in ``tests/differential/cases/``, which cover all engines and routes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import re

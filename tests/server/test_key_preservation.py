@@ -4,8 +4,6 @@ As in Vault 2.0.1, the second request is rejected or leaves the key unchanged. O
 new key, such as rotations, replace one.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any
 

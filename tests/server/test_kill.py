@@ -1,7 +1,5 @@
 """Kills a real server under load with SIGKILL, and checks that every acknowledged write is intact after a restart."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

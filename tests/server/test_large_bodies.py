@@ -1,7 +1,5 @@
 """Many large request bodies, sent concurrently to a server with little memory."""
 
-from __future__ import annotations
-
 import http.client
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 CAVEAU_LARGE_SECRETS=10000 writes more of them, which takes many minutes and 20 GB of disk for each storage backend.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -1,7 +1,5 @@
 """No secret in a request reaches the log, even at the most verbose level."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """In a merge patch, null clears a field or is rejected. It is never ignored."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.server.harness import Server

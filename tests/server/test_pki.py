@@ -1,7 +1,5 @@
 """The PKI engine in a server: identity templates, leases, and unauthenticated paths."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited

@@ -1,7 +1,5 @@
 """A request that revokes its own token succeeds, and the token is invalid afterwards."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -9,8 +9,6 @@ Every value, field, note and name contains a unique marker, which identifies wha
 ``CAVEAU_GATE_EXAMPLES`` is the number of policies, and ``CAVEAU_SEED`` is the first seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Every operation of every engine is denied without a token, or without a policy rule for its path."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -4,8 +4,6 @@ In each round, the clocks of some nodes are set forward or back, while the nodes
 keep working, and the leader may be paused or step down. Then the clocks are corrected in one of the same two ways.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -6,8 +6,6 @@ write can hide it. After a failure, the client reads that path, as the error mes
 A write that timed out may still be applied, unless its node was in a long pause from the write until the read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from itertools import count

@@ -1,7 +1,5 @@
 """The machine on which a simulated server runs."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from contextvars import ContextVar

@@ -5,8 +5,6 @@ search checks that no acknowledged write is lost, that a removed disk or a copy 
 majority serves once the faults have ended.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import shutil

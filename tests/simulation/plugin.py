@@ -1,7 +1,5 @@
 """Runs each test that is marked ``simulated`` in a ``Simulation``."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator

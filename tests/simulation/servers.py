@@ -1,7 +1,5 @@
 """Three complete servers in a simulation, which start and stop as their processes would."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import shutil

@@ -4,8 +4,6 @@ Clocks, TCP sockets, worker threads and Python's random bytes are replaced, and 
 OpenSSL are real, but take no simulated time apart from a sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """TCP sockets in memory, with seeded latency. Asyncio, TLS and aiohttp run on them unmodified."""
 
-from __future__ import annotations
-
 import errno
 import os
 import selectors

@@ -1,7 +1,5 @@
 """Once the clocks of a cluster are corrected, nothing is lost, revived or stuck."""
 
-from __future__ import annotations
-
 import random
 import secrets
 

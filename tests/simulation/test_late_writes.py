@@ -1,7 +1,5 @@
 """A write that was rejected, or that waited for a node during a long pause, never takes effect after a read."""
 
-from __future__ import annotations
-
 import random
 import secrets
 

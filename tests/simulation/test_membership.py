@@ -1,7 +1,5 @@
 """Random changes of members, disks and keys lose no write, feed no removed disk, and leave a cluster that serves."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Copies, lost nodes and nodes that have missed a lockdown are rejected, and both sides are told the right thing."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

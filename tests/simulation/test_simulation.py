@@ -1,7 +1,5 @@
 """The simulation on which the cluster tests run."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import socket

@@ -1,7 +1,5 @@
 """Shows a simulated test on the lab's timeline."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Runs the smoke test on each form of Caveau. See docs/development/maintaining.md, "The smoke test"."""
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

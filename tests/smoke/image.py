@@ -4,8 +4,6 @@ Debian 13 with conda-forge's Python in /usr/local stands in for ``python:3.14-sl
 libraries such as OpenSSL. The release workflow tests the image that is built on the real base.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

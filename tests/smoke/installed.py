@@ -1,7 +1,5 @@
 """A server in one of the forms in which users run it, and a shell next to it that has its ``caveau`` command."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

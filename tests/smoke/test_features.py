@@ -1,7 +1,5 @@
 """One ordinary use of each feature that needs no other server."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

@@ -1,7 +1,5 @@
 """One ordinary use of each feature that needs another server or a compiler."""
 
-from __future__ import annotations
-
 import json
 import queue
 import threading

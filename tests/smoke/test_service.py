@@ -1,7 +1,5 @@
 """The seal recipes of docs/seal.md and the sandbox, on the service that ``caveau setup`` installs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 The test module of a store subclasses ``Conformance`` and provides the ``store`` fixture: an empty, open store.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 

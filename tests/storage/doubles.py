@@ -1,7 +1,5 @@
 """Simple test doubles for ciphers and stores."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 from caveau.common.errors import StoreError

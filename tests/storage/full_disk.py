@@ -1,7 +1,5 @@
 """Simulates a full disk for this process."""
 
-from __future__ import annotations
-
 import os
 import resource
 from collections.abc import Iterator

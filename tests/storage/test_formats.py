@@ -1,7 +1,5 @@
 """This version reads everything that older versions stored. ``formats/`` holds stores of each format."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

@@ -1,7 +1,5 @@
 """Reads and commits report what they notice to the node's storage health."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import StoreError
 from caveau.storage.encryption.barrier import Barrier, CorruptEntry

@@ -1,7 +1,5 @@
 """SIGKILL at any moment loses no acknowledged write and leaves no partial batch."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

@@ -1,7 +1,5 @@
 """Files that are not Caveau snapshots."""
 
-from __future__ import annotations
-
 import tarfile
 
 import pytest

@@ -1,7 +1,5 @@
 """The default of an omitted field in a stored record never changes. Otherwise an upgrade could lift a restriction."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

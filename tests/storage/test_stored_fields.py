@@ -1,12 +1,11 @@
 """New fields of stored records must not prevent the previous release from reading them."""
 
-from __future__ import annotations
-
 import ast
 import dataclasses
 import importlib
 import inspect
 import sys
+from annotationlib import Format
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -90,7 +89,7 @@ def new_fields(record: Any, released: Path) -> set[str]:
     before = released_fields(record, released)
     fields = dataclasses.fields(record) if dataclasses.is_dataclass(record) else ()
     declared = record.specs if issubclass(record, Params) else {field.name: field for field in fields}
-    own_fields = inspect.get_annotations(record).keys() & {
+    own_fields = inspect.get_annotations(record, format=Format.FORWARDREF).keys() & {
         n for n, field in declared.items() if LATER not in field.metadata
     }
     return set() if before is None else own_fields - before

@@ -1,7 +1,5 @@
 """A snapshot is test-restored in a separate process."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

@@ -1,7 +1,5 @@
 """The process that ``test_kill.py`` kills. It opens a store and writes to it as fast as it can."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

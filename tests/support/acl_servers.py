@@ -4,8 +4,6 @@ The fakes are as strict as Consul 1.16 and Nomad 1.11: errors are plain text, un
 system can be bootstrapped only once.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import json

@@ -1,7 +1,5 @@
 """Helpers that migrate small Vault or OpenBao data sets, which tests provide as decoded storage entries."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any

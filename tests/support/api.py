@@ -1,7 +1,5 @@
 """A client for the HTTP API of a server that runs in its own process."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds every place in the server's source that starts a task or a thread."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

@@ -7,8 +7,6 @@ random example reaches would be covered in some runs and not in others. For the 
 on what a worker has run before: shared fixtures do not count, and each test starts with the kernel's caches empty.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from functools import cache

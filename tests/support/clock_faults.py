@@ -1,7 +1,5 @@
 """What a server's users own, and the checks that a wrong clock has not lost, revived or blocked any of it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any

@@ -5,8 +5,6 @@ services. Mounts, environment, user and capabilities come from the compose file 
 this machine's files and this checkout instead of the image.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The database secrets engine on a server that runs in its own process."""
 
-from __future__ import annotations
-
 
 def save_connection(api, plugin, url, **more):
     api.write("sys/mounts/database", {"type": "database"})

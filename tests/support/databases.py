@@ -1,7 +1,5 @@
 """Small database servers for tests. Each is a process on loopback with its files in a temporary directory."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Fixtures for tests that use a dev server in its own process. All tests can request them."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Docker's own daemon, in namespaces that have no network and disappear with all of its containers."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -4,8 +4,6 @@ Imports take three quarters of the CPU time at startup, and the tests start hund
 process: it has its own memory, working directory and environment, and can be killed.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

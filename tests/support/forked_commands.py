@@ -5,8 +5,6 @@ process that has already imported the program. The ``real_helpers`` fixture turn
 sender.
 """
 
-from __future__ import annotations
-
 import atexit
 import fcntl
 import gc

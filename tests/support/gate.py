@@ -1,7 +1,5 @@
 """A visitor of a protected application, and its proxy, for tests that call a server process without a browser."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, urlencode, urlsplit
 

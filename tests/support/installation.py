@@ -1,7 +1,5 @@
 """Servers that keep their data between runs."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -9,8 +9,6 @@ with caveau.run():
 ...  # the external system has no leftover users
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -4,8 +4,6 @@ Caveau has a service account with the permissions in docs/kubernetes-secrets.md.
 account ``web`` and the role ``list-pods``. The namespace ``test`` is empty.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

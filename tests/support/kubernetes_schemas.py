@@ -1,7 +1,5 @@
 """Validates objects against the official Kubernetes schemas."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """Restores the logging configuration after a test, because commands and servers change it for the whole process."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

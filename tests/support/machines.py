@@ -1,7 +1,5 @@
 """Machines and their join codes, on a server that runs in its own process."""
 
-from __future__ import annotations
-
 
 def add(api, name, token=None, **fields):
     api.call("POST", "sys/auth/approle", {"type": "approle"})

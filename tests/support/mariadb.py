@@ -1,7 +1,5 @@
 """A MariaDB server for tests (or MySQL, if that is installed), on loopback and in a temporary directory."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import subprocess

@@ -1,7 +1,5 @@
 """An application whose users log in through the OIDC provider."""
 
-from __future__ import annotations
-
 import jwt
 from caveau.tests.support.api import Api, Reply
 

@@ -4,8 +4,6 @@ The responses of a release never change, so these runs are marked ``long``. Afte
 ``-m "openbao or vault"``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 PRODUCTS = ("caveau", pytest.param("bao", marks=(pytest.mark.peer, pytest.mark.openbao)))

@@ -4,8 +4,6 @@ The server functions are context managers that yield a `Server` once it responds
 remove its files. If a server fails to start, the error includes its log.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import http.client

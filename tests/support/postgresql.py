@@ -1,7 +1,5 @@
 """A PostgreSQL server for tests, on loopback and in a temporary directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pwd

@@ -1,7 +1,5 @@
 """A TCP relay in front of a test's PostgreSQL server, which can be cut like a network link."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

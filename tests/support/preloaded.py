@@ -1,7 +1,5 @@
 """What the fork server of ``forked.py`` imports. A server imports most of this only when a request needs it."""
 
-from __future__ import annotations
-
 import gc
 import pkgutil
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Waits for changes in a node's list of problems. ``node`` is a ``Core`` or a ``SealCore``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from caveau.tests.support.waiting import eventually

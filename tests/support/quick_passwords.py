@@ -3,8 +3,6 @@
 Otherwise the 60 ms per login would dominate the run time of many tests.
 """
 
-from __future__ import annotations
-
 from caveau.auth import password_hashes
 
 REAL = password_hashes.BCRYPT_COST, password_hashes.DUMMY_HASH[:7]

@@ -1,7 +1,5 @@
 """A RabbitMQ node for tests, on loopback. It is slow to start, so all tests share it."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

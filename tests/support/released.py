@@ -1,7 +1,5 @@
 """The previous releases, from this repository's history, to run next to the current commit."""
 
-from __future__ import annotations
-
 import configparser
 import contextlib
 import io

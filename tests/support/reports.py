@@ -1,7 +1,5 @@
 """Writes what tests pass to ``record_property("report", text)``, such as the comparison with Vault, to a file."""
 
-from __future__ import annotations
-
 import pytest
 
 REPORTS_FILE = "dist/test-reports.txt"

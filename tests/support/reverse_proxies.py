@@ -4,8 +4,6 @@ The caller chooses the port with `free_port`, because the proxy's URL is usually
 example as a redirect URI. A test is skipped if the binary is not installed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator

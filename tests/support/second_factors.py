@@ -1,7 +1,5 @@
 """Users with authenticator apps and passkeys, on a server that runs in its own process."""
 
-from __future__ import annotations
-
 import time
 
 from caveau.framework.totp import Totp

@@ -5,8 +5,6 @@ it imports the server reads that file whenever it reads one of these clocks. Ope
 module imports only the standard library, so that it can be copied into an installation.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import time

@@ -1,7 +1,5 @@
 """Peers on loopback that fail silently, as machines and networks do."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The work is counted in function calls, which do not depend on the machine. Becau
 a test that uses ``step_limit`` also has a variant that measures CPU time. That variant is a benchmark, marked ``long``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

@@ -1,7 +1,5 @@
 """A cluster of three Caveau or OpenBao processes that can be stopped and restarted."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

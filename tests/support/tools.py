@@ -4,8 +4,6 @@ No other test module looks for a tool, and the linter enforces that. ``tools.txt
 ends with a summary of what to install.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

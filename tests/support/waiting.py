@@ -4,8 +4,6 @@ Both return the first true result of the condition. Their timeout only ends a te
 long enough for a very busy machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

@@ -1,7 +1,5 @@
 """Webhooks whose events stay pending, so that a test can count them."""
 
-from __future__ import annotations
-
 from caveau.tests.support.waiting import until
 
 HOOK, CONTROL = "sys/events/webhooks/ann", "sys/events/webhooks/control"

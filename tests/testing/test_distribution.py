@@ -1,7 +1,5 @@
 """The fixture as a package of its own, in a project whose dependencies conflict with the server's."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The pytest fixtures, when a suite combines their scopes. Warnings are errors in every test."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Runs the examples in docs/testing.md for languages other than Python, as a reader would."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

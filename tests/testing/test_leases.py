@@ -1,7 +1,5 @@
 """Seeded credentials and ``-dev-leased-kv``, which return fixed data with real leases."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Tests the ``caveau`` pytest fixture as other projects use it: a real server that is reset between tests."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Unsealing, dropped connections, failover and the built-in issuer, beyond the examples in the documentation."""
 
-from __future__ import annotations
-
 import os
 import socket
 from urllib.parse import urlsplit

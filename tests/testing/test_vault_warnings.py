@@ -1,7 +1,5 @@
 """A dev server logs the requests that Vault would reject, and the fixtures show them with their test."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Finds the test files that belong to changed files, for ``scripts/test changed``."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections import defaultdict

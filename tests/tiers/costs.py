@@ -1,7 +1,5 @@
 """Reads and writes ``costs.txt``, the record from which the tiers are derived."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

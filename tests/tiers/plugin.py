@@ -1,7 +1,5 @@
 """The pytest plugin with which ``scripts/test`` selects, orders and records tests."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A pytest plugin that measures the CPU time of each test file, and updates the record. It needs Linux."""
 
-from __future__ import annotations
-
 import ast
 import ctypes
 import inspect

@@ -1,7 +1,5 @@
 """A pytest plugin that runs a failed test once more, alone, if a peer or the machine's load could be the cause."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Generator

@@ -1,7 +1,5 @@
 """Decides in which tier a test runs, from the recorded cost of its file and from what ``tiers.toml`` requires."""
 
-from __future__ import annotations
-
 import enum
 import tomllib
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Earlier releases and the current commit use one store in turn, and no revoked certificate becomes valid."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Secrets and certificates that the previous release has written become problems when they are about to expire."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files that an earlier release has exported or applied."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

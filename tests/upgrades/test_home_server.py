@@ -1,7 +1,5 @@
 """A server that an earlier ``caveau setup`` made has no stored public address."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

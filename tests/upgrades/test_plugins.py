@@ -1,7 +1,5 @@
 """Python plugins of each kind work with only the public modules. The sample is in ``plugins/``."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Stored policies keep the meaning that they had when a previous release wrote them."""
 
-from __future__ import annotations
-
 import hvac
 import orjson
 import pytest

@@ -3,8 +3,6 @@
 To record a change, run this file with Python, and describe the change in the changelog.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

@@ -1,7 +1,5 @@
 """A cluster is upgraded from the previous release node by node under writes, and goes back."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """Credentials keep working and stay revocable across an upgrade, which revives no revoked token."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.server.identity.credentials.test_revoking_all_sessions import move_alias
 from caveau.tests.support.installation import Installation

@@ -1,7 +1,5 @@
 """Files that ``caveau sync`` of an earlier release has written."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The account to which a token belongs, if an earlier release has issued it."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support import released
 from caveau.tests.support.installation import Installation

@@ -3,8 +3,6 @@
 ``base`` defines the interface, and the other modules have a class for each value of ``provider``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

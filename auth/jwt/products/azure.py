@@ -1,11 +1,9 @@
 """Azure AD (Entra ID), whose tokens omit the groups of users who are in more than 200."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import orjson
 
@@ -36,6 +34,7 @@ class Azure(ProviderHandler):
         if self.options.use_workload_identity and (config.oidc_client_secret or not config.oidc_client_id):
             raise InvalidRequest("use_workload_identity needs oidc_client_id, and no oidc_client_secret")
 
+    @override
     async def credentials(self, url: str) -> Mapping[str, str]:
         """Return the client assertion parameters for a token request to ``url``, or none if workload identity is off.
         Raises InvalidRequest if the server's own credentials may not be sent there.
@@ -45,6 +44,7 @@ class Azure(ProviderHandler):
         check_recipients("Azure", url, allowed=self.server_credentials)
         return await asyncio.to_thread(client_assertion)
 
+    @override
     async def enrich_claims(
         self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
     ) -> Claims:

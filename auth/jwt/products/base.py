@@ -1,7 +1,5 @@
 """The base class for provider-specific handling, which also serves providers that need none."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, ClassVar, Protocol
 

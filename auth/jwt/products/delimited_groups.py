@@ -1,9 +1,7 @@
 """Providers that send all group names in a single delimited string."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from ..claims import Claims, find_claim
 from .base import ProviderHandler, RoleClaims, with_groups
@@ -14,6 +12,7 @@ class IbmIsam(ProviderHandler):
 
     separator: ClassVar[str | None] = None
 
+    @override
     async def enrich_claims(
         self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
     ) -> Claims:

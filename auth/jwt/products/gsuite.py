@@ -1,12 +1,10 @@
 """Google Workspace. Groups and custom fields are not in its tokens, so they are fetched from the Directory API."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import quote, urlencode
 
 from ....common.clock import Clock
@@ -62,6 +60,7 @@ class Gsuite(ProviderHandler):
             raise InvalidRequest("invalid provider_config: fetch_user_info needs user_custom_schemas")
         self._token, self._refresh_at = "", 0.0
 
+    @override
     async def enrich_claims(
         self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
     ) -> Claims:

@@ -1,6 +1,6 @@
 """The Kubernetes API server, as the issuer of service account tokens."""
 
-from __future__ import annotations
+from typing import override
 
 from ....common.host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
 from ....framework.clients.http_client import HttpClient, Response, TransportError
@@ -8,6 +8,7 @@ from .base import ACCEPTED_MEDIA_TYPES, ProviderHandler
 
 
 class Kubernetes(ProviderHandler):
+    @override
     async def fetch(self, client: HttpClient, url: str) -> Response:
         """Fetch the discovery document or JWKS from the API server, using the CA certificate and token of Caveau's
         pod.

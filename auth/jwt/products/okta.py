@@ -1,9 +1,7 @@
 """Okta, whose tokens silently truncate the group list of users who are in many groups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import urlsplit
 
 from ....common.clock import Clock
@@ -68,10 +66,12 @@ class Okta(ProviderHandler):
             raise InvalidRequest(self._filter_problem)
         return legacy_pattern.search(group) is not None
 
+    @override
     def check_new_config(self) -> None:
         if self._filter_problem:
             raise InvalidRequest(self._filter_problem)
 
+    @override
     async def enrich_claims(
         self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
     ) -> Claims:

@@ -4,14 +4,12 @@ A plugin is a subclass of ``DatabaseServer``, registered as an entry point in th
 suite ``tests/engines/database/conformance.py`` runs on every one of them.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from functools import cache
 from importlib.metadata import entry_points
-from typing import Any, ClassVar
+from typing import Any, ClassVar, override
 
 from ....common.errors import InvalidRequest
 from ....common.records import record_class
@@ -101,6 +99,7 @@ class DatabaseServer(ABC):
     details_to_store: Mapping[str, Any] | None = None
     """Settings to store instead of those in the request, if any. They are set by ``check`` and ``verify``."""
 
+    @override
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         reject_skipped_overrides(cls, longest_name="max_username_bytes", problem="config_error")

@@ -1,7 +1,5 @@
 """Validation of the address and root user settings that most plugins have."""
 
-from __future__ import annotations
-
 import re
 
 from ....common.errors import InvalidRequest

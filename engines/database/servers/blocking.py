@@ -1,13 +1,11 @@
 """The base class for databases with a blocking driver. Each call runs in a thread, on its own connection."""
 
-from __future__ import annotations
-
 import logging
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import ClassVar, TypeVar
+from typing import ClassVar, override
 
 from ....common.errors import InvalidRequest
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused, UrlServer
@@ -15,7 +13,6 @@ from .root_user import RootSettings, RootUser, change_password
 
 _log = logging.getLogger(__name__)
 
-_Result = TypeVar("_Result")
 _DEFAULT_CONNECTIONS, _MAX_CONNECTIONS = 4, 100  # The default applies if max_open_connections is not set.
 
 
@@ -41,6 +38,7 @@ class BlockingServer(UrlServer):
         # A dedicated pool, so that an unresponsive database cannot exhaust the server's shared threads.
         self.threads = ThreadPoolExecutor(min(size, _MAX_CONNECTIONS), "database")
 
+    @override
     def is_root_user(self, username: str) -> bool:
         return username == self.root.name
 
@@ -70,7 +68,7 @@ class BlockingServer(UrlServer):
     def format_error(self, error: Exception, secret: str = "") -> str:
         """Return the message for a driver error, with ``secret`` redacted."""
 
-    async def run_as_root(self, operation: Callable[[str, str], Awaitable[_Result]], secret: str = "") -> _Result:
+    async def run_as_root[Result](self, operation: Callable[[str, str], Awaitable[Result]], secret: str = "") -> Result:
         """Call ``operation`` with the root user's name and password, and return its result.
 
         Driver errors are converted to Refused or DatabaseFailed, with ``secret`` redacted from the message.
@@ -81,6 +79,7 @@ class BlockingServer(UrlServer):
             error_type = Refused if self.is_statement_rejected(error) else DatabaseFailed
             raise error_type(self.format_error(error, secret)) from None
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Try to log in as ``username`` with ``secret``, and return whether the database accepted it. Raises
         DatabaseFailed for errors other than a rejected login.
@@ -93,9 +92,11 @@ class BlockingServer(UrlServer):
             raise DatabaseFailed(self.format_error(error)) from None
         return True
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         await self.run_statements(statements, username, credential, expiration)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Run the renew statements, if there are any. By default users do not expire, so there is nothing to extend.
 
@@ -107,6 +108,7 @@ class BlockingServer(UrlServer):
         except Refused as error:
             _log.warning("the lease of %s is renewed, but its renew_statements have failed: %s", username, error)
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's credential with ``statements``, or with the plugin's default rotation statements. For the root
         user, later connections use the new password.
@@ -116,5 +118,6 @@ class BlockingServer(UrlServer):
         async with self.root.track_rotation(username, credential.password):
             await change_password(self, root, username, credential, change)
 
+    @override
     async def close(self) -> None:
         """Do nothing: every operation has its own connection."""

@@ -1,7 +1,5 @@
 """Cassandra: ``cassandra-database-plugin``."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading
@@ -11,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import field
 from functools import partial
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any, override
 
 from ....common.errors import InvalidRequest
 from ....common.host.optional_packages import extra
@@ -50,7 +48,6 @@ with extra("cassandra", "the database plugin for Cassandra"):
 
 _DRIVER_ERRORS = (DriverException, ErrorMessage, NoHostAvailable, OSError, ValueError)
 _REJECTION_ERRORS = (RequestValidationException, RequestValidationMessage)
-_Result = TypeVar("_Result")
 _THREADS = 4
 _REQUEST_TIMEOUT_SECONDS = 20
 
@@ -119,10 +116,12 @@ class Cassandra(DatabaseServer):
         self._session: Any = None
         self._ref_counts: Counter[Any] = Counter()  # The reference count of each session.
 
+    @override
     async def verify(self) -> None:
         with suppress(Refused):  # The login has worked, and the root user does not need to read this table.
             await self._run(["SELECT role FROM system_auth.roles LIMIT 1"] if self._verify_with_query else [])
 
+    @override
     async def exists(self, username: str) -> bool:
         """Return whether Cassandra has a role named ``username``, even if the root user may not read
         ``system_auth.roles``.
@@ -150,6 +149,7 @@ class Cassandra(DatabaseServer):
             raise DatabaseFailed(self._format_error(error)) from None
         return True
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Open a test session as ``username`` with the password ``secret``, and return whether it was accepted. Raises
         DatabaseFailed for errors other than failed authentication.
@@ -164,12 +164,15 @@ class Cassandra(DatabaseServer):
             raise DatabaseFailed(self._format_error(error)) from None
         return True
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         await self._fill_and_run(statements, username, credential)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Drop the user with ``statements``, or with the default statement. A rejected statement is ignored if the user
         no longer exists.
@@ -180,6 +183,7 @@ class Cassandra(DatabaseServer):
             if await self.exists(username):
                 raise
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``statements``, or with the default statement. For the root user, close the
         session so that the next one uses the new password.
@@ -194,6 +198,7 @@ class Cassandra(DatabaseServer):
             self._root = username, credential.password
             await self.close()  # the next statement logs in again
 
+    @override
     async def close(self) -> None:
         await self._run_in_thread(self._close_session)
 
@@ -218,7 +223,7 @@ class Cassandra(DatabaseServer):
             error_type = Refused if isinstance(error, _REJECTION_ERRORS) else DatabaseFailed
             raise error_type(redact_secret(self._format_error(error), secret)) from None
 
-    async def _run_in_thread(self, function: Callable[[], _Result]) -> _Result:
+    async def _run_in_thread[Result](self, function: Callable[[], Result]) -> Result:
         """Run a blocking function in the plugin's thread pool, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, function)
 

@@ -1,7 +1,5 @@
 """A pool of database connections."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable

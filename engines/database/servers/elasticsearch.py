@@ -1,12 +1,10 @@
 """Elasticsearch and OpenSearch: ``elasticsearch-database-plugin``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from ssl import SSLContext
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import quote, urlsplit
 
 import orjson
@@ -71,6 +69,7 @@ class ConflictRetries(Retries):
 
     first = 0.05
 
+    @override
     def is_temporary(self, status: int, body: bytes) -> bool:
         """Return whether a response with this HTTP status and body should be retried: a version conflict, or any error
         that the base policy retries.
@@ -114,9 +113,11 @@ class Elasticsearch(DatabaseServer):
         )  # fmt: skip
         self._opensearch_lock = asyncio.Lock()
 
+    @override
     async def verify(self) -> None:
         await self.exists(self._root.name)
 
+    @override
     async def exists(self, username: str) -> bool:
         """Return whether a user or a role with this name exists, because revocation would delete both."""
         if username in (".", ".."):
@@ -125,6 +126,7 @@ class Elasticsearch(DatabaseServer):
         results = [await self._run("GET", path + quote(username, safe="")) for path in (paths.users, paths.roles)]
         return any(results)
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether the server accepts ``username`` with the password ``secret``, by sending an authenticated
         request.
@@ -135,6 +137,7 @@ class Elasticsearch(DatabaseServer):
             (username, secret), "GET", (await self._security_paths()).current_user
         )
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         """Create a user with the roles listed in the JSON creation statement. If it has a role definition, also create
         a role named after the user. ``expiration`` is ignored.
@@ -151,9 +154,11 @@ class Elasticsearch(DatabaseServer):
             user = {"password": credential.password, paths.roles_field: roles}
             await self._run("PUT", paths.users + name, user, credential.password)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Delete the user and the role of the same name, if they exist. ``statements`` is ignored."""
         paths = await self._security_paths()
@@ -161,6 +166,7 @@ class Elasticsearch(DatabaseServer):
             for path in (paths.users, paths.roles):  # The user may have other roles, so it goes first.
                 await self._run("DELETE", path + quote(username, safe=""))
 
+    @override
     async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
         """API keys outlive their user. They are only reported, because another realm can have a user of that name."""
         await self.drop(statements, username)
@@ -174,6 +180,7 @@ class Elasticsearch(DatabaseServer):
                 await self.report_leftover(_API_KEYS, username)
         return True
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password through the security API; ``statements`` is ignored. Raises Refused if the user does
         not exist.
@@ -189,6 +196,7 @@ class Elasticsearch(DatabaseServer):
             if not user_exists:
                 raise Refused(f"{self._api.name}: user {username[:64]!r} does not exist")
 
+    @override
     async def close(self) -> None:
         await self._api.close()
 

@@ -3,13 +3,11 @@
 Such a plugin chooses the names of new users itself, and has no way to look up users or test their passwords.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, override
 
 from ....common.errors import CaveauError, InvalidRequest
 from ....framework import Params
@@ -63,22 +61,28 @@ class ExternalPluginServer(HostedServer):
         supported = details.get(_SUPPORTED_TYPES_SETTING)
         self.credential_types = frozenset(supported if isinstance(supported, list) else database.CREDENTIAL_TYPES[:1])  # type: ignore[misc]
 
+    @override
     def stop_sharing_process(self) -> None:
         self._instance.stop_sharing_process()
 
+    @override
     async def start(self) -> None:
         if not self._denial:  # such a plugin is started only to revoke leases
             await self._instance.start()
 
+    @override
     async def check(self) -> None:
         self.details_to_store = await self._test_settings(self._details, verify=False)
 
+    @override
     async def verify(self) -> None:
         self.details_to_store = await self._test_settings(self._details, verify=True)
 
+    @override
     async def exists(self, username: str) -> bool:
         raise Refused(f"the plugin {self._plugin.name} does not support looking up users")
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether the root user can log in with ``secret``.
 
@@ -93,11 +97,13 @@ class ExternalPluginServer(HostedServer):
             return False
         return True
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         raise NotImplementedError(
             "an external plugin cannot create a user with a given name: call create_with_generated_name() instead"
         )
 
+    @override
     async def create_with_generated_name(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float,
         rollback_statements: Sequence[str] = (),
@@ -119,6 +125,7 @@ class ExternalPluginServer(HostedServer):
             raise DatabaseFailed(f"the plugin {self._plugin.name} did not return the name of the new user")
         return username
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Have the plugin change the user's expiration to ``expiration`` (seconds since the epoch), using the renew
         ``statements``.
@@ -128,11 +135,13 @@ class ExternalPluginServer(HostedServer):
         )
         await self._call(database.UPDATE_USER, database.UpdateUserRequest(username=username, expiration=change))
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Have the plugin delete the user, using the revocation ``statements``."""
         request = database.DeleteUserRequest(username=username, statements=database.Statements(commands=statements))
         await self._call(database.DELETE_USER, request)
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Have the plugin set a user's password or public key. For the root user, wait for calls in flight first, and
         then replace the plugin instance with one that uses the new password.
@@ -160,6 +169,7 @@ class ExternalPluginServer(HostedServer):
             await self._instance.close()
             self._instance = _PluginConnection(self._plugin, self._plugins, self._details)
 
+    @override
     async def close(self) -> None:
         """Wait a limited time for calls in flight, and then stop the plugin instance."""
         await wait_at_most(_CLOSE_TIMEOUT_SECONDS, self._idle)

@@ -1,7 +1,5 @@
 """An HTTP client for databases that are managed through an HTTP API."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from ssl import SSLContext

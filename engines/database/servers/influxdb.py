@@ -1,10 +1,8 @@
 """InfluxDB 1.x: ``influxdb-database-plugin``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import urlencode
 
 from ....framework import Field
@@ -55,13 +53,16 @@ class InfluxDb(DatabaseServer):
             "InfluxDB", tls, settings.host, settings.port, timeout=settings.connect_timeout or DEFAULT_TIMEOUT_SECONDS
         )
 
+    @override
     async def verify(self) -> None:
         # Needs admin privileges.
         await self._run(fill_placeholders(_FIND_USER, {"username": self._root.name}, INFLUXQL))
 
+    @override
     async def exists(self, username: str) -> bool:
         return await self._run(fill_placeholders(_FIND_USER, {"username": username}, INFLUXQL))
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether InfluxDB accepts ``username`` with the password ``secret``, by sending a query as that
         user.
@@ -70,16 +71,20 @@ class InfluxDb(DatabaseServer):
             (username, secret), *_query_request(fill_placeholders(_FIND_USER, {"username": username}, INFLUXQL))
         )
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         await self._fill_and_run(statements, username, credential)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         if await self.exists(username):
             await self._fill_and_run(statements or _DROP, username)
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``statements``, or with the default statement. For the root user, later requests
         use the new password.
@@ -89,6 +94,7 @@ class InfluxDb(DatabaseServer):
         async with self._root.track_rotation(username, credential.password):
             await change_password(self, root, username, credential, change)
 
+    @override
     async def close(self) -> None:
         await self._api.close()
 

@@ -1,7 +1,5 @@
 """Statements that are JSON objects, for databases without SQL."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from typing import Any

@@ -1,13 +1,11 @@
 """MongoDB: ``mongodb-database-plugin``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 import tempfile
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 from urllib.parse import quote, unquote, unquote_plus, urlsplit
 
 from ....common.errors import InvalidRequest
@@ -131,15 +129,19 @@ class MongoDb(UrlServer):
         self.warnings = [*self.warnings, *(f"write_concern: {name[:64]!r} has no effect" for name in ignored)]
         self._clients = [self._create_client(**options)]
 
+    @override
     def is_root_user(self, username: str) -> bool:
         return username == self._root.name
 
+    @override
     async def verify(self) -> None:
         await self._run("admin", {"connectionStatus": 1})
 
+    @override
     async def exists(self, username: str) -> bool:
         return bool(await self._find_user_databases(username))
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether the user exists and can log in to its authentication database with the password ``secret``.
         Raises DatabaseFailed for errors other than a rejected login.
@@ -158,6 +160,7 @@ class MongoDb(UrlServer):
             await client.close()
         return True
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         """Create a user with the ``roles`` of the JSON creation statement, in its ``db`` (``admin`` by default).
         ``expiration`` is ignored. Raises InvalidRequest if there are no roles.
@@ -170,9 +173,11 @@ class MongoDb(UrlServer):
         command = {"createUser": username, "pwd": credential.password, "roles": roles, **self._write_concern}
         await self._run(statement.get("db") or "admin", command, credential.password)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Drop the user from the database that the JSON revocation statement names or, without a statement, from every
         database in which it is found.
@@ -188,6 +193,7 @@ class MongoDb(UrlServer):
         for database in [name for name in databases if name == target_database or not target_database]:
             await self._run(database, {"dropUser": username, **self._write_concern})
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``updateUser``; ``statements`` is ignored. For the root user, switch to a client
         with the new password. Raises Refused if the user does not exist.
@@ -203,6 +209,7 @@ class MongoDb(UrlServer):
                 options = {"username": username, "password": credential.password}
                 self._clients.append(await asyncio.to_thread(self._create_client, **options))
 
+    @override
     async def close(self) -> None:
         for client in self._clients:
             await client.close()

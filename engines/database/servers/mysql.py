@@ -1,7 +1,5 @@
 """MySQL and MariaDB: ``mysql-database-plugin``, and the plugins for Aurora, RDS and versions before 5.7."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import re
@@ -10,7 +8,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Annotated, Any, NoReturn
+from typing import Annotated, Any, NoReturn, override
 from urllib.parse import parse_qsl
 
 import pymysql
@@ -120,12 +118,15 @@ class MySql(BlockingServer):
             self.warnings = [Advice(f"connection_url: {_NATIVE_PASSWORDS_WARNING}")]
             _log.warning("%s: %s", self._name, _NATIVE_PASSWORDS_WARNING)  # most clients receive no advice
 
+    @override
     async def verify(self) -> None:
         await self._run(())
 
+    @override
     async def exists(self, username: str) -> bool:
         return bool(await self._accounts(username))
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's credential. For the root user without custom ``statements``, change only the ``user@host``
         account that this connection is logged in as.
@@ -138,6 +139,7 @@ class MySql(BlockingServer):
             statements = [f"ALTER USER '{{{{name}}}}'@{host} IDENTIFIED BY '{{{{password}}}}'"]
         await super().set_credential(statements, username, credential)
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Run the revocation ``statements`` or, if there are none, drop the user's accounts for all hosts. Does nothing
         if the user does not exist. If that fails, the user is locked out before the error is raised.
@@ -157,6 +159,7 @@ class MySql(BlockingServer):
             await self._lock_out(username, ", ".join(accounts), revoke=not statements)
             raise
 
+    @override
     async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
         await self.drop(statements, username)  # first, so that the user cannot reconnect
         with suppress(DatabaseFailed):
@@ -169,6 +172,7 @@ class MySql(BlockingServer):
                 await asyncio.sleep(_EXIT_POLL_SECONDS)
         return False
 
+    @override
     async def close(self) -> None:
         self._keeps_reserve = False
         if self._reserve is not None:
@@ -216,10 +220,12 @@ class MySql(BlockingServer):
                 raise refused from None
         return [f"{user}@{sql_quote(host, chr(39))}" for (host,) in hosts]
 
+    @override
     async def log_in(self, username: str, password: str) -> None:
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self.threads, lambda: self._connect(username, password, "").close())
 
+    @override
     async def run_statements(
         self,
         statements: Sequence[str],
@@ -325,9 +331,11 @@ class MySql(BlockingServer):
                     raise
         return connect(ssl_disabled=True, auth_plugin_map={} if self._cleartext_without_tls else no_cleartext)
 
+    @override
     def is_login_rejected(self, error: Exception) -> bool:
         return isinstance(error, pymysql.OperationalError) and error.args[0] in _LOGIN_REJECTED_CODES
 
+    @override
     def is_statement_rejected(self, error: Exception) -> bool:
         """Return whether a driver error means that MySQL rejected the statement, as opposed to a failure with an
         unknown outcome.
@@ -336,6 +344,7 @@ class MySql(BlockingServer):
             isinstance(error, pymysql.Error) and error.args[0] in _REJECTION_CODES
         )
 
+    @override
     def format_error(self, error: Exception, secret: str = "") -> str:
         """Return a one-line message for a driver error, with the server's name and the error code, and with ``secret``
         redacted.

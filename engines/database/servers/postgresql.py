@@ -1,7 +1,5 @@
 """PostgreSQL: ``postgresql-database-plugin``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import csv
@@ -9,7 +7,7 @@ import io
 import ssl
 from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 import asyncpg
 
@@ -135,14 +133,17 @@ class PostgreSql(UrlServer):
         # such a conflict get a lock here, and from then on run for one user at a time.
         self._statement_locks: dict[tuple[str, ...], contextlib.AbstractAsyncContextManager[None]] = {}
 
+    @override
     def is_root_user(self, username: str) -> bool:
         # With trust, peer or certificate authentication, a new password does not affect the connection.
         return username == self._root.name and bool(self._root.password)
 
+    @override
     async def verify(self) -> None:
         async with self._session():
             pass
 
+    @override
     async def exists(self, username: str) -> bool:
         """Return whether PostgreSQL has a role named ``username``. Raises InvalidRequest if the name is so long that it
         would be truncated.
@@ -157,6 +158,7 @@ class PostgreSql(UrlServer):
             status: str = await session.execute(fill_placeholders(_EXISTS, {"name": username}))
         return status != "SELECT 0"
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether PostgreSQL accepts the password ``secret`` for the user, even if the user may not connect to
         this database. Raises DatabaseFailed for errors other than a rejected login.
@@ -173,12 +175,15 @@ class PostgreSql(UrlServer):
         session.terminate()
         return True
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         await self._run(statements, username, credential, expiration)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         await self._run(statements or _EXTEND, username, expiration=expiration)
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Revoke the user with ``statements``, or in the default way. Does nothing if the user does not exist."""
         if not await self._has_role(username):
@@ -189,6 +194,7 @@ class PostgreSql(UrlServer):
         elif not await revocation.run_default():
             await self.report_leftover(_KEPT_ROLES, username)
 
+    @override
     async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
         """Close the sessions first, because those of a dropped role no longer have a name."""
         is_closed = True
@@ -200,12 +206,14 @@ class PostgreSql(UrlServer):
         await self.drop(statements, username)
         return is_closed
 
+    @override
     async def has_replicas(self) -> bool:
         try:
             return bool(await self._query(_STANDBYS))
         except Refused:  # The root user may not see them.
             return True
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``statements``, or with the default statement. For the root user, later
         connections use the new password.
@@ -215,6 +223,7 @@ class PostgreSql(UrlServer):
         async with self._root.track_rotation(username, credential.password):
             await change_password(self, root, username, credential, change, _ROTATION_HINT)
 
+    @override
     async def close(self) -> None:
         await self._pool.close()
 

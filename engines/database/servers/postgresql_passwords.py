@@ -1,7 +1,5 @@
 """Hashes passwords for PostgreSQL, which writes a failed statement to its log."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

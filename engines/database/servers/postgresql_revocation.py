@@ -4,8 +4,6 @@ Objects never get another owner, because views and SECURITY DEFINER functions ru
 user may be hostile: it can hold locks, create objects in other databases, and choose the names of its objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

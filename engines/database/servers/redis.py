@@ -1,13 +1,11 @@
 """Redis and Valkey: ``redis-database-plugin`` and ``valkey-database-plugin``."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, override
 
 from redis.asyncio import Connection, SSLConnection
 from redis.asyncio.retry import Retry
@@ -89,6 +87,7 @@ class Redis(DatabaseServer):
         self._reserves: dict[Node, Connection] = {}
         self._reserve_locks = {node: asyncio.Lock() for node in self._nodes}
 
+    @override
     async def verify(self) -> None:
         """Check that the configured nodes can be queried, and set a warning if they report more nodes than are
         configured.
@@ -98,11 +97,13 @@ class Redis(DatabaseServer):
         if node_count > len(self._nodes):
             self.warnings = [_UNLISTED_NODES_WARNING.format(most=node_count)]
 
+    @override
     async def exists(self, username: str) -> bool:
         """Return whether any reachable node has an ACL user named ``username``."""
         replies = await self._run(("ACL", "GETUSER", username), skip_unreachable=True)
         return any(user is not None for (user,) in replies)
 
+    @override
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether all nodes accept the password."""
         for node in self._nodes:
@@ -114,6 +115,7 @@ class Redis(DatabaseServer):
                 raise DatabaseFailed(_format_error(node, error)) from None
         return True
 
+    @override
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         """Create an ACL user with the rules in ``statements`` and the given password on all reachable nodes.
         ``expiration`` is ignored.
@@ -123,14 +125,17 @@ class Redis(DatabaseServer):
         command = ("ACL", "SETUSER", username, "reset", "on", *rules, "resetpass", _password_hash_rule(credential))
         await self._run(command, save=True, skip_unreachable=True, keep=True)
 
+    @override
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         replies = await self._run(("ACL", "DELUSER", username), save=True)
         if any(outcome == "denied" for _, outcome in replies):  # Without a file, no generated user survives a restart.
             await self.report_leftover(_UNSAVED, username)
 
+    @override
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Replace a user's password on all nodes; ``statements`` is ignored. Raises Refused, before changing anything,
         if a node reports that the user does not exist.
@@ -154,6 +159,7 @@ class Redis(DatabaseServer):
         is_saved = all(outcome == "saved" for _, outcome in replies)
         await (self.resolve_leftover if is_saved else self.report_leftover)(_UNSAVED, username)
 
+    @override
     async def close(self) -> None:
         while self._reserves:
             await self._reserves.popitem()[1].disconnect(nowait=True)

@@ -1,18 +1,15 @@
 """The root user of a database, and the safe rotation of its password."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from ....framework import Field, Params
 from ....framework.wire import LINE
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 
 Password = Annotated[str, Field("Password of the root user.", LINE, sensitive=True)]
-_Result = TypeVar("_Result")
 _ROTATION_WAIT_SECONDS = 5.0
 
 
@@ -38,9 +35,9 @@ class RootUser:
         self.name, self.password = name, password
         self._rotation: asyncio.Future[None] | None = None
 
-    async def run(
-        self, operation: Callable[[str, str], Awaitable[_Result]], is_login_rejected: Callable[[Exception], bool]
-    ) -> _Result:
+    async def run[Result](
+        self, operation: Callable[[str, str], Awaitable[Result]], is_login_rejected: Callable[[Exception], bool]
+    ) -> Result:
         """Call ``operation`` with the name and password, and return its result.
 
         If ``is_login_rejected`` is true for its error and the password was rotated concurrently, the call is retried

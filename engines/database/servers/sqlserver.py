@@ -1,13 +1,11 @@
 """Microsoft SQL Server: ``mssql-database-plugin``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ....common.backoff import Backoff
 from ....common.errors import InvalidRequest
@@ -113,12 +111,15 @@ class SqlServer(BlockingServer):
         self._statements = _CONTAINED_USERS if self._contained else _LOGINS
         self.rotation_statements = (self._statements.set_password,)
 
+    @override
     def is_root_user(self, username: str) -> bool:
         return username.casefold() == self.root.name.casefold()  # login names ignore case by default
 
+    @override
     async def verify(self) -> None:
         await self._run(lambda execute: None)
 
+    @override
     async def exists(self, username: str) -> bool:
         """Return whether the server has a login named ``username`` or, for a contained database, a user of that
         name.
@@ -126,6 +127,7 @@ class SqlServer(BlockingServer):
         find = fill_placeholders(self._statements.find, {"name": username}, TSQL)
         return bool(await self._run(lambda execute: execute(find)))
 
+    @override
     async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
         if self._contained:
             await self.drop(statements, username)
@@ -136,6 +138,7 @@ class SqlServer(BlockingServer):
         await self.drop(statements, username)
         return not (statements and await self.exists(username))  # A login with a session cannot be dropped.
 
+    @override
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Drop the login or contained user with ``statements``, or in the default way if there are none. Does nothing
         if it does not exist.
@@ -152,6 +155,7 @@ class SqlServer(BlockingServer):
         else:
             await self._run(lambda execute: _drop_login(execute, username), autocommit=True)
 
+    @override
     async def log_in(self, username: str, password: str) -> None:
         """Test the credentials by opening a connection, to ``master`` unless the database is contained. Raises the
         driver's error on failure.
@@ -160,6 +164,7 @@ class SqlServer(BlockingServer):
         options = self._options if self._contained else {**self._options, "database": "master"}
         await self._run_in_thread(options, username, password, lambda execute: None)
 
+    @override
     async def run_statements(
         self,
         statements: Sequence[str],
@@ -213,12 +218,15 @@ class SqlServer(BlockingServer):
         finally:
             abandoned.set()
 
+    @override
     def is_login_rejected(self, error: Exception) -> bool:
         return isinstance(error, mssql_python.Error) and error.driver_error == _WRONG_PASSWORD
 
+    @override
     def is_statement_rejected(self, error: Exception) -> bool:
         return isinstance(error, mssql_python.Error) and error.driver_error == _STATEMENT_REJECTED
 
+    @override
     def format_error(self, error: Exception, secret: str = "") -> str:
         """Return a one-line message for a driver error, with the server's address, without the driver's prefixes, and
         with ``secret`` redacted.

@@ -4,8 +4,6 @@ They are URLs, ``sqlserver://USER:PASSWORD@HOST:1433?database=NAME``, or keyword
 ``server=tcp:HOST,1433;user id=USER;password=PASSWORD;database=NAME``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from urllib.parse import parse_qsl, unquote, urlsplit

@@ -5,8 +5,6 @@ placeholder or not. Inside a longer string or the body of a function, no quoting
 values without special characters are accepted.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime

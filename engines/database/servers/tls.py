@@ -1,7 +1,5 @@
 """TLS settings for plugins that take their certificates as a PEM bundle."""
 
-from __future__ import annotations
-
 from ssl import SSLContext
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """``new-account``, ``account/ID`` and ``key-change``: accounts and their keys (RFC 8555 section 7.3)."""
 
-from __future__ import annotations
-
 from dataclasses import field
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Migrates ACME data from Vault and OpenBao: settings, accounts, unused EAB keys and issued certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

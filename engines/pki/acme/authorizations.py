@@ -1,7 +1,5 @@
 """``authorization/ID`` and ``challenge/ID/TYPE``: clients prove that they control a name (RFC 8555 section 7.5)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ....common.clock import rfc3339

@@ -4,8 +4,6 @@ Clients can make the server connect to any address that the settings allow. Erro
 addresses nor response content.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

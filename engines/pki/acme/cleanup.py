@@ -1,7 +1,5 @@
 """Removes accounts that are no longer used. Orders are removed on their own when they expire."""
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import partial
 

@@ -1,10 +1,8 @@
 """``config/acme``: the settings of ACME."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ....common.errors import InvalidRequest
 from ....common.formats.cidr import check_cidrs
@@ -87,6 +85,7 @@ class AcmeSettings(Settings):
             return self.default_directory_policy
         return _ROLE + roles.pop() if len(roles) == 1 else _FORBID
 
+    @override
     def wire(self) -> dict[str, Any]:
         return Settings.wire(self) | {"default_directory_policy": self.directory_policy}
 

@@ -1,7 +1,5 @@
 """``directory`` and ``new-nonce``: the entry points for ACME clients (RFC 8555 sections 7.1.1 and 7.2)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ....framework.formats.jsontext import dumps

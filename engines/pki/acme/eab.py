@@ -1,7 +1,5 @@
 """``acme/new-eab`` and ``eab/``: external account binding (EAB) keys, which let clients register (RFC 8555 7.3.4)."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Annotated, Any
 

@@ -1,10 +1,8 @@
 """Common handling of ACME requests: signature and nonce verification, and problem documents."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Awaitable, Callable
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, override
 
 from ....common.errors import CaveauError, InvalidRequest
 from ....common.records import record_class
@@ -40,8 +38,6 @@ DIRECTORY_PATHS: Final = (
 _ADMIN_RESOURCES = ("mgmt/", "new-eab")
 """Resources below ``acme/`` that are for administrators, not for ACME clients."""
 _MAX_REQUEST_BYTES = 256 << 10  # A request with 100 names and a large key is about 20 KiB.
-
-P = TypeVar("P", bound=Params)
 
 
 class DirectoryParams(Params):
@@ -90,7 +86,7 @@ class SignedRequest:
     jwk: Jwk
     account: Account | None
 
-    def load(self, params: type[P]) -> P:
+    def load[P: Params](self, params: type[P]) -> P:
         """Parse the JWS payload as ``params``. Raises InvalidRequest if it is invalid."""
         return params.load(json_object(self.message.payload), {})[0]
 
@@ -141,6 +137,7 @@ class AcmeBase(ConfigRoutes):
         response.headers = {**response.headers, **headers}
         return response
 
+    @override
     def refusal(self, path: str, error: CaveauError) -> Response | None:
         """Format a rate limit error as an ACME problem document. Returns None unless ``path`` is for ACME clients."""
         _, acme, resource = f"/{path}".partition("/acme/")

@@ -1,7 +1,5 @@
 """``order/ID/finalize`` and ``order/ID/cert``: the certificate of an order (RFC 8555 sections 7.4 and 7.4.2)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ....common.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """Signed messages, in the form of JWS that ACME uses (RFC 8555 section 6.2), and the keys that sign them."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """``acme/mgmt/account/keyid``: the API with which administrators inspect and revoke ACME accounts."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 from ....common.clock import rfc3339

@@ -1,7 +1,5 @@
 """DNS lookups for challenge validation, and the policy for which addresses it may connect to."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Nonces, which prevent replayed requests (RFC 8555 section 6.5). Unused ones take no memory."""
 
-from __future__ import annotations
-
 import heapq
 import hmac
 import itertools

@@ -1,12 +1,10 @@
 """``new-order``, ``order/ID`` and ``orders``: orders for certificates (RFC 8555 section 7.4)."""
 
-from __future__ import annotations
-
 import ipaddress
 import math
 import re
 import sys
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ....common.clock import rfc3339
 from ....common.errors import InvalidRequest
@@ -179,6 +177,7 @@ class OrderRoutes(AcmeBase):
         if (system := self.context.system) is not None:
             system.schedule(storage, order.expires, f"{ORDER}{order.account}/{order.id}")
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Delete an expired order when its scheduled removal is due. Other IDs are passed to the base class."""
         if not id.startswith(ORDER):

@@ -1,7 +1,5 @@
 """The errors of ACME: problem documents (RFC 7807) with the types of RFC 8555 section 6.7."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 

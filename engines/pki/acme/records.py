@@ -8,11 +8,9 @@ acme/authorizations/<account>/<authorization>      an Authorization
 acme/certificates/<serial>                         a Certificate: its account, and the order that replaces it
 """
 
-from __future__ import annotations
-
 import secrets
 import uuid
-from typing import Any, Self
+from typing import Any, Self, override
 
 import orjson
 
@@ -64,6 +62,7 @@ class EabKey(Record):
     key_type: str = "hs"
 
     @property
+    @override
     def key(self) -> str:
         return self.prefix + self.id
 
@@ -98,6 +97,7 @@ class Account(Record):
     revoked: float = later_field(0.0, ignorable=True)
 
     @property
+    @override
     def key(self) -> str:
         return self.prefix + self.id
 
@@ -124,6 +124,7 @@ class Order(Record):
     serial: str = ""
 
     @property
+    @override
     def key(self) -> str:
         return f"{self.prefix}{self.account}/{self.id}"
 
@@ -169,6 +170,7 @@ class Authorization(Record):
         return next((challenge for challenge in self.challenges if challenge.status == PROCESSING), None)
 
     @property
+    @override
     def key(self) -> str:
         return f"{self.prefix}{self.account}/{self.id}"
 
@@ -184,6 +186,7 @@ class Certificate(Record):
     replaced_by: str = ""
 
     @property
+    @override
     def key(self) -> str:
         return self.prefix + self.serial
 

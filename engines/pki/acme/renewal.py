@@ -1,7 +1,5 @@
 """``renewal-info/CERTIFICATE``: when a client should renew a certificate (RFC 9773)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """``revoke-cert``: the account that ordered a certificate, or the holder of its key, revokes it (RFC 8555 7.6)."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from ....framework.messages import Response

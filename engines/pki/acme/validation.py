@@ -1,10 +1,9 @@
 """Validates challenges in the background. Failed attempts are retried, because DNS changes take time to propagate."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from functools import partial
+from typing import override
 
 from ....common.backoff import Backoff
 from ....common.clock import rfc3339
@@ -33,6 +32,7 @@ class Validation(AcmeBase):
         super().__init__(context)
         self._validation_tasks: dict[str, asyncio.Task[None]] = {}
 
+    @override
     async def cleanup(self) -> None:
         """Cancel the running challenge validations, and release the mount's other resources."""
         for task in self._validation_tasks.values():
@@ -45,6 +45,7 @@ class Validation(AcmeBase):
             when = self.clock.time() + delay
             system.schedule(storage, when, f"{_PREFIX}{authorization.account}/{authorization.id}")
 
+    @override
     async def due(self, storage: View, id: str) -> None:
         """Start a scheduled validation in a background task, or postpone it if too many are running."""
         if not id.startswith(_PREFIX):

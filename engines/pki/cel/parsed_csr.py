@@ -1,7 +1,5 @@
 """Converts a CSR to the ``parsed_csr`` variable of CEL programs, with OpenBao's field names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """``cel/roles``, ``cel/issue`` and ``cel/sign``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any
 

@@ -4,8 +4,6 @@ Fields that OpenBao accepts but ignores, such as ``InhibitAnyPolicy``, are omitt
 rejected.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from ....framework.toolkit.cel.evaluator import Schema

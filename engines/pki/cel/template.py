@@ -1,7 +1,5 @@
 """Converts the ``CertTemplate`` of a program to the parts of a certificate. All functions raise InvalidRequest."""
 
-from __future__ import annotations
-
 import ipaddress
 from base64 import b64decode
 from collections.abc import Iterable, Mapping

@@ -1,11 +1,9 @@
 """A connection to a directory. All functions block, so call them in a thread (``threads``)."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, override
 from urllib.parse import urlsplit
 
 import ldap3
@@ -171,6 +169,7 @@ class _Tls(Tls):
         super().__init__()
         self._context = context
 
+    @override
     def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:
         """Replace the socket of an ldap3 connection with a TLS socket for the server's host name, using the configured
         context.

@@ -7,8 +7,6 @@ class Config(Settings, DirectorySettings):
     ...
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from functools import lru_cache
@@ -139,12 +137,12 @@ def _context(
     """
     try:
         context = client_context(trusted, insecure=insecure)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise InvalidRequest("certificate has no certificates in PEM") from None
     context.minimum_version, context.maximum_version = lowest, highest
     if certificate:
         try:
             load_certificate_chain(context, f"{certificate}\n{key}\n".encode())
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise InvalidRequest("client_tls_cert and client_tls_key are not a certificate and its key") from None
     return context

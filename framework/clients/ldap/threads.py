@@ -1,17 +1,13 @@
 """Runs the blocking LDAP client in threads, outside the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # needs ldap3, which not every installation has
     from .connection import DirectoryConnection
 
-C = TypeVar("C", bound="DirectoryConnection")
-T = TypeVar("T")
 _MAX_CONNECTIONS = 32  # per mount; further requests wait
 
 
@@ -22,7 +18,7 @@ class DirectoryThreads:
         self._threads = ThreadPoolExecutor(_MAX_CONNECTIONS, "ldap")
         self._active: set[DirectoryConnection] = set()
 
-    async def run(self, connection: C, work: Callable[[C], T]) -> T:
+    async def run[C: DirectoryConnection, T](self, connection: C, work: Callable[[C], T]) -> T:
         """Run ``work`` in a thread, within the time limits of the settings. Raises DirectoryError and TimeoutError."""
         self._active.add(connection)
         try:

@@ -1,7 +1,5 @@
 """Tries the settings of a directory when they are saved."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from importlib import import_module

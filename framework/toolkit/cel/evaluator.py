@@ -1,7 +1,5 @@
 """Runs CEL programs in the process of ``worker.py``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib.util
@@ -86,7 +84,7 @@ class Evaluator:
         task = {**self._schema, "expression": program["expression"], "variables": variables, **extra_fields}
         try:
             raw = msgpack.packb(task)
-        except (OverflowError, ValueError):
+        except OverflowError, ValueError:
             raise InvalidRequest("a number is too large for CEL") from None
         if len(raw) > _MAX_TASK_BYTES:
             raise InvalidRequest(f"a CEL program and its inputs must be at most {_MAX_TASK_BYTES >> 10} KiB together")

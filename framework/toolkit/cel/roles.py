@@ -1,12 +1,10 @@
 """What engines with CEL roles have in common: the ``cel_program`` parameter and its stored form."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import field
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, override
 
 import orjson
 
@@ -56,6 +54,7 @@ class CelEngine(Engine):
         super().__init__(context)
         self.programs = Evaluator(self.schema)
 
+    @override
     async def cleanup(self) -> None:
         """Close the CEL evaluator, without blocking the event loop, and then clean up the rest of the engine."""
         await asyncio.to_thread(self.programs.close)

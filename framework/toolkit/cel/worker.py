@@ -4,8 +4,6 @@ Tasks and results are length-prefixed MessagePack messages. A task that exceeds 
 process.
 """
 
-from __future__ import annotations
-
 import base64
 import importlib.util
 import json
@@ -212,7 +210,7 @@ def _decode_json(value: Any) -> Any:
     """Parse JSON text for a CEL program, or return False if it is invalid."""
     try:
         return json.loads(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 
@@ -220,7 +218,7 @@ def _encode_json(value: Any) -> Any:
     """Serialize a CEL value as compact JSON with sorted keys, or return False if it has no JSON form."""
     try:
         return json.dumps(_to_json_value(value), separators=(",", ":"), sort_keys=True, ensure_ascii=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

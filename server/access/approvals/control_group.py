@@ -5,13 +5,11 @@ After enough approvals, unwrapping the token executes the request with the reque
 response. The permissions are checked again at that time, because an approval does not replace a policy.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import field, fields, replace
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, override
 
 from ....common.clock import Clock
 from ....common.errors import InvalidRequest, MultipleErrors, PermissionDenied
@@ -83,6 +81,7 @@ class PendingRequest(StoredRecord):
     if_none_match: str | None = later_field(None)
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a stored pending request, including its factors and approvals."""
         values: dict[str, Any] = jsontext.loads(raw)

@@ -8,8 +8,6 @@ The backlog is only an optimization. The index keeps an entry for each object un
 pass completes whatever fails here or is interrupted.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

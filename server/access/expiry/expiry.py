@@ -5,8 +5,6 @@ transaction per batch. Each transaction yields to requests regularly, and new tr
 expiry falls behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial

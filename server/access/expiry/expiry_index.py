@@ -9,8 +9,6 @@ that is written meanwhile, such as for the revocation of a lease, must not wait 
 it was written, and it is processed by the system time.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial

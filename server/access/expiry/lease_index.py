@@ -6,8 +6,6 @@ server has issued the token: see ``server/access/tokens/entry.py``.
 have the same tree structure as the paths.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable

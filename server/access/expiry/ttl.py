@@ -1,7 +1,5 @@
 """Calculates the lifetimes of leases and tokens. All values are in seconds."""
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from ....common.durations import format_compact

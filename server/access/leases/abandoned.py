@@ -4,8 +4,6 @@ Deleting a namespace and restoring a snapshot go ahead although they lose leases
 outside all namespaces, until the owner dismisses the problem.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A stored lease, and the rules for its lifetime and revocation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from typing import Any

@@ -6,8 +6,6 @@ have a pointer too (``sys/lease/entity/<entity>/<token>/<id>``), because a lease
 token. Irrevocable leases also have an entry at ``sys/lease/irrevocable/<id>``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

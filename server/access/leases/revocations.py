@@ -4,8 +4,6 @@ Work on many leases (all of a token, or all under a prefix) is itself an entry i
 after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

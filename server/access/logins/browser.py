@@ -1,7 +1,5 @@
 """Derives a readable browser name from the User-Agent header, so that users can recognize their own devices."""
 
-from __future__ import annotations
-
 # Keyed by User-Agent substring. Order matters: many browsers also mention one that is listed later.
 _BROWSERS = {
     "Edg": "Edge",

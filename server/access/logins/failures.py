@@ -1,7 +1,5 @@
 """Consecutive failed logins, and when they amount to a lockout."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ....common.clock import Clock, Moment

@@ -8,15 +8,13 @@ another listener by at most one hash. For a directory, each user has a queue, so
 limits and trigger the directory's own lockout. Each user has another for the addresses from which they have logged in.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, OrderedDict
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from ipaddress import IPv6Network
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from ....common.clock import Clock
@@ -24,7 +22,6 @@ from ....common.errors import InvalidRequest, PermissionDenied, RateLimited, Ser
 from ...config.model import UserLockoutConfig
 from .failures import MAX_KNOWN_NAMES, MAX_UNKNOWN_NAMES, Failures, LockoutSite
 
-_Key = TypeVar("_Key")
 _ALL_NETWORKS: Final = "*"
 _ACCOUNT_THRESHOLD_FACTOR: Final = 10
 _ADDRESS_RULES: Final = UserLockoutConfig(lockout_threshold=20, lockout_duration=900, lockout_counter_reset=900)
@@ -137,8 +134,8 @@ class ListenerLockout:
             for key in [key for key, failures in table.items() if failures.site is site]:
                 del table[key]
 
-    def _count(
-        self, table: OrderedDict[_Key, Failures], limit: int, key: _Key, site: LockoutSite, rules: UserLockoutConfig
+    def _count[Key](
+        self, table: OrderedDict[Key, Failures], limit: int, key: Key, site: LockoutSite, rules: UserLockoutConfig
     ) -> None:
         table.setdefault(key, Failures(site, self._clock.moment())).add(rules, self._clock)
         table.move_to_end(key)

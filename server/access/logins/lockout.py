@@ -7,15 +7,13 @@ They are counted separately, so that a flood of them cannot displace the counts 
 Login listeners have counts of their own (``listener_lockout.py``), which listing and unlocking cover too.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import unicodedata
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -33,7 +31,6 @@ from . import login_networks
 from .failures import MAX_KNOWN_NAMES, MAX_UNKNOWN_NAMES, Failures, LockoutSite
 from .listener_lockout import Claimant, ListenerLockout, client_network
 
-T = TypeVar("T")
 _log = logging.getLogger("caveau.server.lockout")
 _MAX_NAME_BYTES = 256  # bytes; longer names are hashed
 
@@ -48,7 +45,7 @@ class Lockout:
         self._unknown: OrderedDict[tuple[str, str], Failures] = OrderedDict()
         self._listeners = ListenerLockout(clock)
 
-    async def attempt_at_login_listener(
+    async def attempt_at_login_listener[T](
         self, site: LockoutSite, mount: Mount, name: str, address: str, log_in: Callable[[], Awaitable[T]]
     ) -> T:
         """Call ``log_in`` to try a password, unless that is blocked. Raises PermissionDenied or RateLimited."""

@@ -4,8 +4,6 @@ apply. They are stored, or a restart during an attack would lock the user out.
 ``sys/login-networks/<accessor>/<hash of the name>`` maps each network to the time of its last login.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

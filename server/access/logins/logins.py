@@ -1,7 +1,5 @@
 """Logins: converts an auth method's `Auth` to a token in the request's transaction, and calls the method on renewal."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Mapping

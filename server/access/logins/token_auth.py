@@ -1,7 +1,5 @@
 """The ``token`` auth method: looks up, renews and revokes tokens. Its base classes create tokens and manage roles."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from time import perf_counter

@@ -1,7 +1,5 @@
 """Creates tokens with the ``token`` auth method: ``create``, ``create-orphan`` and ``create/ROLE``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import field

@@ -1,7 +1,5 @@
 """Finds the token that a request names in its body, within the namespaces that the caller may access."""
 
-from __future__ import annotations
-
 from ....common.errors import MultipleErrors, PermissionDenied
 from ..namespaces.routing import Routing
 from ..requests.privileged import root_view

@@ -1,11 +1,9 @@
 """Token roles: rules for new tokens, for users who may not choose all settings themselves."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ....common.errors import InvalidRequest, existing
 from ....common.formats.cidr import check_cidrs, format_cidrs
@@ -90,6 +88,7 @@ class Role(Settings):
     )
     old_names: tuple[str, ...] = ()
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the role in the format of the API, including deprecated field names that were used to set it."""
         data = {"name": self.name, **Settings.wire(self), "period": 0, "explicit_max_ttl": 0}
@@ -109,6 +108,7 @@ class Role(Settings):
             or self.disallowed_policies_glob
         )
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid, or if the role issues batch tokens with a feature that they do
         not support.

@@ -1,7 +1,5 @@
 """Where a namespace is in the tree, and which mounts it has. Nothing here reads or writes the store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ....framework.wire import whole_seconds

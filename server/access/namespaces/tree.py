@@ -1,7 +1,5 @@
 """The tree of namespaces, which is always in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final

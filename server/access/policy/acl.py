@@ -1,7 +1,5 @@
 """Access control lists: the compiled policies of a token, which are evaluated for every request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """The built-in policies: ``root``, and ``default``, which can be changed."""
 
-from __future__ import annotations
-
 from typing import Final
 
 ROOT: Final = ""

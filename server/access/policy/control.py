@@ -1,7 +1,5 @@
 """Parses the ``control_group`` block of a rule, which lists the approvals that a request needs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from ....common.formats.hcl import Block, HclError, Item, Value

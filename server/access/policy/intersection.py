@@ -1,7 +1,5 @@
 """The ACL of a user who has lost groups with their auth method."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, override

@@ -5,15 +5,13 @@ its entity and of each of its groups allow. Paths are only compared as strings: 
 the wildcard matching of ``paths.py``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice, takewhile
 from math import inf
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol, override
 
 from ....framework.recent_cache import RecentCache
 from ....framework.stored_record import later_field
@@ -219,6 +217,7 @@ class GrantsACL(ACL):
         """Return what grants allow on the target. Every decision that involves grants is based on this."""
         return () if target is None or self._deny_rule(target) else _contributions(target)
 
+    @override
     def _explain_denial(self, decision: Decision, op: str, path: str) -> Decision:
         """Attribute a denial to the ``deny`` rule that blocks a grant, if there is one."""
         target = self._target(path, listing=op in _LISTINGS)
@@ -227,6 +226,7 @@ class GrantsACL(ACL):
             decision = rule.decisions[op]
         return super()._explain_denial(decision, op, path)
 
+    @override
     def _find_rule(self, op: str, path: str, names: Sequence[PathName] = ()) -> MergedRule | None:
         """Find the policy rule for a path, and merge in the KV grants if the rule does not grant ``op``."""
         policy = super()._find_rule(op, path, names)
@@ -241,6 +241,7 @@ class GrantsACL(ACL):
             self._combined.put(key, combined := _combine(policy, contributions, filtered=filtered))
         return combined
 
+    @override
     def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:
         """Return a description of each KV grant that applies to a request, mapped to the sorted capabilities that it
         adds.
@@ -252,6 +253,7 @@ class GrantsACL(ACL):
             else {}
         )
 
+    @override
     def needs_grant_after(self, time: float, op: str, path: str) -> bool:
         policy = super()._find_rule(op, path)
         if policy is not None and op in policy.rule.capabilities:
@@ -263,6 +265,7 @@ class GrantsACL(ACL):
         """Return the capabilities that grants give on a path."""
         return {capability for part in self._effective(self._target(path)) for capability in part.capabilities}
 
+    @override
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
         """Return the sorted capabilities on ``path`` from policies and grants together. The result is ``["deny"]`` if a
         policy denies the path or there are none.
@@ -273,6 +276,7 @@ class GrantsACL(ACL):
         policy_capabilities = _NONE if policy is None else policy.rule.capabilities
         return sorted(policy_capabilities | self._added(path)) or ["deny"]
 
+    @override
     def _is_visible(self, path: str) -> bool:
         """Return whether policies or grants allow a path to appear in a listing: a folder requires ``list``, and a
         secret ``read``.
@@ -286,6 +290,7 @@ class GrantsACL(ACL):
         paths = {path, f"{target.point}metadata/{target.name}"} if target.endpoint == "detailed-metadata/" else {path}
         return all(("list" if path.endswith("/") else "read") in self.capabilities(candidate) for candidate in paths)
 
+    @override
     def is_uniform(self, folder: str) -> bool:
         """Return whether the same policy rule and the same grant levels apply to all paths below ``folder``."""
         if not ACL.is_uniform(self._denials, folder):
@@ -299,6 +304,7 @@ class GrantsACL(ACL):
             for path in grants.inside(target.name)
         )
 
+    @override
     def grants_under(self, prefix: str) -> bool:
         """Return whether a policy rule or a KV grant gives access to ``prefix`` or to a path below it."""
         if super().grants_under(prefix):
@@ -312,6 +318,7 @@ class GrantsACL(ACL):
         """Return the mounts in which there are grants, by their paths."""
         return {mount.point: mount for mount in self._router if mount.entry.uuid in self._by_mount}
 
+    @override
     def resultant(self) -> dict[str, Any]:
         """Return the response for ``sys/internal/ui/resultant-acl``, including the paths and capabilities that grants
         add.

@@ -1,7 +1,5 @@
 """The merged rules for a path, from all policies of a token."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -4,8 +4,6 @@ A rule judges each value twice: as it was sent, like Vault, and as its declared 
 effect. A parameter without a declared type, such as that of an external plugin, is judged only as it was sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

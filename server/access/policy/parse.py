@@ -5,8 +5,6 @@ This follows Vault exactly, including its peculiarities: repeated attributes acc
 policy gets a warning.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

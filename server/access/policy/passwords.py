@@ -7,8 +7,6 @@ rule "charset" {
 }
 """
 
-from __future__ import annotations
-
 import secrets
 
 import orjson

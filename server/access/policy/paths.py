@@ -5,8 +5,6 @@ an empty one. An exact path has precedence. Others are compared by these criteri
 no ``*``, fewer ``+``, longer text, and greater text, as bytes.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from itertools import islice

@@ -1,7 +1,5 @@
 """Stores ACL policies, and compiles the ACLs of tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Iterable, Mapping

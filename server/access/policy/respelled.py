@@ -1,7 +1,5 @@
 """Finds the policy rule for a canonical path whose names have several spellings."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

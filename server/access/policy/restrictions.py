@@ -1,7 +1,5 @@
 """Finds the policy rules that restrict requests for a secret or folder, whichever token carries them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

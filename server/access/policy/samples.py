@@ -1,7 +1,5 @@
 """Picks a few names that stand for everything in a folder, including secrets that do not exist yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What policies and approvals need to know about an entity. The ``Profile`` of the identity system provides it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 

@@ -4,8 +4,6 @@ The values come from identity providers and users, so they must not be able to w
 GHSA-59w7-v8rr-pr4p, which injected wildcards into OpenBao's rules with templates).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final

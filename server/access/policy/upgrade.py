@@ -7,8 +7,6 @@ history cannot tell either, the policy gets a marker until an operator writes it
 markers without unsealing, because storage keys are not encrypted.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

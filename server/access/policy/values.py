@@ -1,7 +1,5 @@
 """Compares a parameter's value with the values that a rule lists, in time that is linear in the size of the value."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

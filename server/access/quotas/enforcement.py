@@ -5,8 +5,6 @@ Every request is counted in the same way, but once the limit is used up, one tha
 counted against a *revocation quota* of the same size. See ``revocation_quota_owner`` for who shares one.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 
 from ....common.clock import Clock

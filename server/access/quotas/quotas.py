@@ -4,8 +4,6 @@ For each kind, only the most specific matching quota applies. The order is: logi
 first), mount, namespace.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import insort
 from collections import Counter
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import Annotated, ClassVar, Final
+from typing import Annotated, ClassVar, Final, override
 
 import orjson
 
@@ -92,6 +90,7 @@ class RateLimit(Quota):
     ] = "ip"
     secondary_rate: Annotated[float, Field("Rate for requests without an entity, if grouped by entity.", NUMBER)] = 0.0
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest if the rate, the grouping mode or the secondary rate is invalid."""
         if self.rate <= 0:
@@ -109,6 +108,7 @@ class LeaseCount(Quota):
     kind = "lease-count"
     max_leases: Annotated[int, Field("Maximum number of leases and tokens.")] = 0
 
+    @override
     def check(self) -> None:
         if self.max_leases <= 0:
             raise InvalidRequest("'max_leases' is invalid")

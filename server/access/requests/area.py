@@ -1,10 +1,7 @@
 """The storage and the scheduled work of a component outside the kernel, which are limited like those of an engine."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from ....framework.storage import ReadView, View
 from ....storage.transactions.prefix_deletion import delete_prefix
@@ -13,8 +10,6 @@ from ....storage.transactions.store import Store
 from ..expiry.expiry import Expiry
 from .privileged import root_view
 from .request import CoreRequest
-
-T = TypeVar("T")
 
 
 class Area:
@@ -36,7 +31,7 @@ class Area:
         """List the committed keys at any depth below ``prefix``, which ends in a slash, relative to it."""
         return await self._view.list_tree(prefix)
 
-    def run(self, work: Callable[[View], Awaitable[T]]) -> Awaitable[T]:
+    def run[T](self, work: Callable[[View], Awaitable[T]]) -> Awaitable[T]:
         """Run ``work`` on the area in a new transaction, and retry it after a conflict."""
         return self._store.run(lambda txn: work(RestrictedView(txn, *self._keys)))
 

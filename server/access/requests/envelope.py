@@ -1,7 +1,5 @@
 """The JSON envelope of responses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ....common.clock import rfc3339

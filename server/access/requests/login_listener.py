@@ -1,7 +1,5 @@
 """What a login listener serves: only the routes that declare ``login_listener``, whichever token a request has."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from ....common.errors import PermissionDenied

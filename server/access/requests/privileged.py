@@ -2,8 +2,6 @@
 
 # ruff: noqa: SLF001 - this module is the accessor of the private fields
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

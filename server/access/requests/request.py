@@ -1,11 +1,9 @@
 """Request types: as received by the pipeline, and as passed to the server's core engines."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, override
 
 from ....common.errors import PermissionDenied, PreconditionFailed
 from ....framework import Request, Response, View
@@ -23,7 +21,6 @@ if TYPE_CHECKING:
     from ..policy import ACL, Decision, Factor
 
 IF_NONE_MATCH: Final = "If-None-Match"
-T = TypeVar("T")
 AfterCommit = Callable[[], Awaitable[object]]
 
 
@@ -199,15 +196,18 @@ class CoreRequest(Request):
         return self._routing.namespace
 
     @property
+    @override
     def may_redirect(self) -> bool:
         # A token that is not valid here may be valid in another namespace or from another address. A wrapped response
         # goes to the client that unwraps it, which may send a token.
         return not (self.logical_request.token or self.logical_request.wrap_ttl)
 
     @property
+    @override
     def client_disconnected(self) -> bool:
         return self.logical_request.connection is not None and self.logical_request.connection.disconnected
 
+    @override
     def reserve_memory(self, size: int) -> Awaitable[None] | None:
         request = self.logical_request
         token = None if self.acl is None else self.token  # a public path ignores the token and its policies
@@ -233,6 +233,7 @@ class CoreRequest(Request):
         """Call ``callback`` when the request is committed, if it writes."""
         on_commit(self._root, callback)
 
+    @override
     def try_setting(self, trial: Trial) -> None:
         if wants_advice(self.logical_request.headers):
             self.logical_request.outcome.trials += (trial,)
@@ -244,7 +245,8 @@ class CoreRequest(Request):
         """
         raise PermissionDenied  # only the pipeline authorizes requests
 
-    async def once(self, work: Callable[[], Awaitable[T]]) -> T:
+    @override
+    async def once[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""
         if self.logical_request.outcome.result is None:
             self.logical_request.outcome.result = (await work(),)

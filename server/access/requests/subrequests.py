@@ -4,11 +4,9 @@ Each goes through the same steps as an external request: namespace, rate limits,
 log. Nothing else decides what is allowed on those paths.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, override
 
 from ....common.errors import PermissionDenied
 from ....framework import Request, Response
@@ -38,6 +36,7 @@ class Subrequests(Caller):
         self._point = point
         self._stored_names = stored_names
 
+    @override
     async def send(
         self,
         op: str,
@@ -79,6 +78,7 @@ class Subrequests(Caller):
             message = f"permission denied: this request requires the capability {needed} for {request.path}"
             raise PermissionDenied(message, error.hint) from None
 
+    @override
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, *, below: str = "") -> bool:
         """Return whether the caller's policies allow a request, without making it.
 
@@ -86,6 +86,7 @@ class Subrequests(Caller):
         """
         return (decision := self.decision(op, path, data, below)) is not None and decision.allowed
 
+    @override
     def needs_grant_after(self, time: float, op: str, path: str) -> bool:
         req = self._req
         return req.permissions.needs_grant_after(time, op, routing_of(req).acl_path(req.caller, self._point + path))

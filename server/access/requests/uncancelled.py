@@ -1,7 +1,5 @@
 """Runs work that must not stop half-way, even if the request that started it is cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 

@@ -4,8 +4,6 @@ Nothing is stored. An accessor reveals nothing about the key, and cannot be forg
 OpenBao keep their random accessors, which `TokenStore` looks up in a table.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 

@@ -5,8 +5,6 @@ token is still encrypted with the old server's keyring, whose keys are kept at `
 namespace for this purpose only.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable, Mapping, Sequence
 

@@ -7,8 +7,6 @@ complete. Readers use the result of the scan meanwhile, so no revocation waits f
 A repair and a restore delete the record. Readers ignore entries whose token no longer exists.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Sequence
 from functools import partial

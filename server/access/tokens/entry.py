@@ -1,7 +1,5 @@
 """The stored entry of a token, and the id of its lease."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

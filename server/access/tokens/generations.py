@@ -11,12 +11,10 @@ a token reads the generation, so it either commits before the revocation or runs
 ``identity/credentials/session_revocations.py`` deletes the rejected tokens afterwards.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import lru_cache
-from typing import Final, Self
+from typing import Final, Self, override
 
 import orjson
 
@@ -80,6 +78,7 @@ class Generation(StoredRecord):
     cutoffs: tuple[Cutoff, ...] = ()
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         values = orjson.loads(raw)
         cutoffs = tuple(from_stored(Cutoff, tuples(cutoff)) for cutoff in values["cutoffs"])

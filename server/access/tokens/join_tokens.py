@@ -1,7 +1,5 @@
 """Stores Raft join tokens, and which entities have issued them. Views cover the whole store."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import orjson

@@ -3,8 +3,6 @@
 The request itself revokes the token when it ends. Until then, an entry in the expiry index stands in for it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from ....common.clock import Clock

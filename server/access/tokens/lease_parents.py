@@ -7,8 +7,6 @@ no policies.
 Release 0.4.0 also stored a *shared* lease parent, which its batch tokens name as their parent.
 """
 
-from __future__ import annotations
-
 import hashlib
 from typing import Final
 

@@ -8,8 +8,6 @@ mount, because nothing shows when the last of its tokens expires.
 The value can be followed by a space and the key of a lease parent, whose batch token stays valid.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Final
 

@@ -6,8 +6,6 @@ one key per token, so that the work resumes after a crash. It is also kept in me
 rejected as if they were already deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Awaitable, Callable, Sequence

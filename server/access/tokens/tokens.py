@@ -11,8 +11,6 @@ Tokens migrated from Vault or OpenBao keep their values, accessors and lease IDs
 their keys, and ``adopted`` decodes them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence

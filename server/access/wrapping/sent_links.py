@@ -4,8 +4,6 @@ A record is stored in the namespace of the token, under the token's keyed hash, 
 secret. It is deleted a week after the link expires.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -5,8 +5,6 @@ token has one use and the requested lifetime, and can only fetch the response. I
 knows that someone else has fetched the response.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Parses audit entries into `Access` records, and finds the clients that have read a secret."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Per-client baselines of normal behaviour, with bounded memory use."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 MAX_VALUES: Final = 1000  # a client that uses this many distinct values has no stable baseline

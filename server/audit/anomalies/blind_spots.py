@@ -3,8 +3,6 @@
 The parameters of a move are hashed. Its paths are known from its subrequests, and those of a mount from its accessor.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import pairwise
 from typing import Final

@@ -4,21 +4,17 @@ Time is divided into five-minute periods. All requests of a client in a period a
 thousand secrets produces one finding. The limits below bound memory use, regardless of the number of requests.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from ipaddress import IPv6Address, ip_address, ip_network
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from ....common.clock import rfc3339
 from ...config.model import AnomalyDetectionConfig
 from .access import Access
 from .baselines import ClientBaseline
-
-T = TypeVar("T", int, str)
 
 PERIOD_SECONDS: Final = 300  # seconds
 MAX_CLIENTS: Final = 10_000
@@ -141,7 +137,7 @@ class Detector:
         """
         return self._clients if access.name else self._anonymous_clients
 
-    def _record_first_use(self, first_uses: dict[T, Access], value: T, access: Access) -> None:
+    def _record_first_use[T: (int, str)](self, first_uses: dict[T, Access], value: T, access: Access) -> None:
         """Record ``access`` as the first use of a new path or network, unless the period's limit is reached."""
         if value in first_uses:
             return

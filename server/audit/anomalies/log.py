@@ -1,7 +1,5 @@
 """Reads audit logs, either completely in chronological order, or backwards to find the latest requests for a path."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import heapq

@@ -1,7 +1,5 @@
 """Buffers counts of completed requests until the anomaly detector processes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

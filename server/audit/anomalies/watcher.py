@@ -4,8 +4,6 @@ Detection runs in a background task that yields to requests frequently. Client b
 the server is sealed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -1,7 +1,5 @@
 """The configuration of client counting."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ....common.records import record_class

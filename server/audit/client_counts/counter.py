@@ -4,8 +4,6 @@ Only the active node stores them. Standbys and worker processes forward each cli
 active node, which counts the client. Every process therefore only needs a cache of the clients it has seen.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from base64 import b64encode

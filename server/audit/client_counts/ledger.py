@@ -5,8 +5,6 @@ by the month in which they were previously active. The counts alone therefore gi
 period: those whose previous activity was before its start.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Mapping

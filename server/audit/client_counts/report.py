@@ -1,7 +1,5 @@
 """Client count reports, in Vault's format."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final

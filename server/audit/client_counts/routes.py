@@ -1,7 +1,5 @@
 """``sys/internal/counters/activity`` and ``sys/internal/counters/config``: client count reports and their settings."""
 
-from __future__ import annotations
-
 import csv
 import io
 from collections import Counter

@@ -3,8 +3,6 @@
 A token or a lease that lacks a link is revoked instead if what has issued it is gone.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ...access.expiry.expiry_index import entry_key

@@ -1,7 +1,5 @@
 """The entries of a store that may be damaged, and a correction to one of them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Container
 from typing import NamedTuple
 

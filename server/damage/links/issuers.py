@@ -1,7 +1,5 @@
 """Whether a token's parent and auth mount still exist. Their revocation may have missed a token that lacks a link."""
 
-from __future__ import annotations
-
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.toolkit.intact_reads import IntactView
 from ...access.tokens.entry import LOGIN, TokenEntry, login_key

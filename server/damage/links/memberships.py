@@ -4,8 +4,6 @@ An entity's *list* names its groups, and a group has a *marker* for each member.
 ``member_groups`` of its parent, which is in its ``parents``. Access follows the list and ``parents``.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import orjson

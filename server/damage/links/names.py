@@ -3,8 +3,6 @@
 A link is never taken from a record that has the name, or that is damaged and so may have it.
 """
 
-from __future__ import annotations
-
 from ....framework.toolkit.intact_reads import IntactView
 from ...identity.store.directory import Directory, GroupStore, alias_names
 from ...identity.store.records import Alias, Entity, Group

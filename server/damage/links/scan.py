@@ -1,7 +1,5 @@
 """Compares all records with their links."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Container
 from contextlib import suppress

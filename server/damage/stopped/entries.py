@@ -1,7 +1,5 @@
 """Finds the salvaged entries that are damaged or missing, and runs the repair engine on them."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Recovers the entries that a server needs in order to unseal, and unseals the salvaged data with them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any

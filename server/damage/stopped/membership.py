@@ -1,7 +1,5 @@
 """Determines whether a damaged Raft node has peers, and under which ID and address it continues alone."""
 
-from __future__ import annotations
-
 import uuid
 from itertools import islice
 

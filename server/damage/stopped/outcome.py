@@ -1,7 +1,5 @@
 """What a repair has found and done, and its report for the operator."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import field

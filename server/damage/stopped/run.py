@@ -1,7 +1,5 @@
 """The steps of ``caveau operator repair``: rebuild or salvage, unseal, verify, fill the gaps, and replace the files."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from contextlib import closing, suppress

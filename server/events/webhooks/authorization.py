@@ -3,8 +3,6 @@
 The owner is the user who created the webhook, or who last took ownership of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final

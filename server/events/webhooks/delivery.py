@@ -1,7 +1,5 @@
 """Delivers the events of one webhook sequentially, and retries failed ones with backoff."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable

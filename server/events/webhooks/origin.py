@@ -6,8 +6,6 @@ records the login that assigned those policies, and the generations of the entit
 A batch token or a webhook from before release 0.4.0 lacks its account. It is attributed by name.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ....common.errors import PermissionDenied

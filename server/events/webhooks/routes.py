@@ -1,7 +1,5 @@
 """``sys/events/webhooks``: webhooks, which post events to other servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

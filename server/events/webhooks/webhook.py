@@ -1,13 +1,11 @@
 """A webhook as stored, and the signature of what it posts."""
 
-from __future__ import annotations
-
 import hmac
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from secrets import token_bytes
-from typing import Annotated, Final, Self
+from typing import Annotated, Final, Self, override
 from urllib.parse import urlsplit
 
 from ....common.errors import InvalidRequest
@@ -104,6 +102,7 @@ class Webhook(Settings):
         """Whether an earlier release stored this webhook for an entity, without recording its login."""
         return bool(self.entity_id) and not (self.generations or self.login)
 
+    @override
     def check(self) -> None:
         """Validate the URL, event types, filter and signing secret. Raises InvalidRequest if one is invalid, or the URL
         contains credentials.

@@ -3,8 +3,6 @@
 Events are stored before they are posted. After a restart, all remaining ones are posted, possibly for a second time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque

@@ -1,7 +1,5 @@
 """Optional request middleware: the access log, and response headers with the host name and the Raft node ID."""
 
-from __future__ import annotations
-
 import logging
 import socket
 import time

@@ -1,7 +1,5 @@
 """What the edge needs from the server behind it. ``Core`` implements this."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 

@@ -1,7 +1,5 @@
 """Reads request bodies. A large body is read only if the caller may write to the path and memory is available."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@
 endpoints that the client needs for a login.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Translates between HTTP and the core. Only this package handles methods, headers, bodies and status codes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

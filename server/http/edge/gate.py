@@ -10,8 +10,6 @@ overwrite ``X-Forwarded-Host``. Nothing from the visitor is in the path, where a
 another gate.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import unquote

@@ -1,7 +1,5 @@
 """Makes a dev server log each request that it accepts and Vault would reject. See ``framework/leniency.py``."""
 
-from __future__ import annotations
-
 import logging
 import re
 import sys

@@ -1,7 +1,5 @@
 """Parses the method, path, query and form of a request. Invalid input raises InvalidRequest."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import urllib.parse

@@ -1,7 +1,5 @@
 """Renders logical responses and errors as HTTP responses."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from collections.abc import Collection

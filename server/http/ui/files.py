@@ -1,7 +1,5 @@
 """Serves the static files of the web UI."""
 
-from __future__ import annotations
-
 import gzip
 import mimetypes
 import re

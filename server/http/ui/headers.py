@@ -1,7 +1,5 @@
 """The stored response headers for paths under ``/ui/``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

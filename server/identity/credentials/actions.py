@@ -1,7 +1,5 @@
 """How each kind of credential is revoked. The table in ``kinds`` decides when."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import field
 from functools import partial

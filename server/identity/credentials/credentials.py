@@ -3,8 +3,6 @@
 Code that changes a user's access reports an ``Event`` to ``CredentialRevoker``, and never selects credentials itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial

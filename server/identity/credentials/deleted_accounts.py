@@ -1,7 +1,5 @@
 """Revokes the access of a deleted userpass user or AppRole, and keeps a new account from inheriting its entity."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, cast
 

@@ -1,7 +1,5 @@
 """The join codes that each entity has issued, so that the unused ones can be revoked with its other credentials."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import orjson

@@ -3,8 +3,6 @@
 The tables in docs/details/revocation.md are generated from ``Event`` and ``KINDS``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from enum import Enum
 from typing import Final

@@ -1,7 +1,5 @@
 """The names that each machine may have in its certificates, and the certificates that it has obtained."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Until then, the generation rejects the tokens (see ``access/tokens/generations.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final

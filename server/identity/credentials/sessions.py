@@ -7,8 +7,6 @@ or revoked individually.
 A user's sessions are those of their entity, and those that their logins have left with other entities.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

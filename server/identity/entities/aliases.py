@@ -2,8 +2,6 @@
 an auth mount.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any
@@ -19,7 +17,7 @@ from ..base import METADATA, AliasFormatter, check_metadata, check_name, find_by
 from ..credentials.credentials import CredentialRevoker
 from ..credentials.kinds import Event
 from ..mfa.requirements import Requirements
-from ..store.directory import Directory, T, alias_names
+from ..store.directory import Directory, alias_names
 from ..store.records import BY_CLIENT, BY_COMMAND, EXTERNAL, Alias, Entity, Group, new_id
 from ..store.store import IdentityStore
 
@@ -238,7 +236,7 @@ class AliasRoutes(RouteGroup):
         """List the IDs of all group aliases, with details."""
         return await self._list_aliases(req, self.identity.groups)
 
-    async def _list_aliases(self, req: CoreRequest, owners: Directory[T]) -> Response:
+    async def _list_aliases[T: Entity | Group](self, req: CoreRequest, owners: Directory[T]) -> Response:
         """Return a list response with the aliases of all entities or groups in ``owners``, sorted by ID."""
         mounts, records = AliasFormatter(self.router), owners.items(self.identity.view(req))
         info = {

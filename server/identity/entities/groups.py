@@ -1,7 +1,5 @@
 """Routes for ``group``, which manage groups and their members by ID or by name."""
 
-from __future__ import annotations
-
 from dataclasses import field, replace
 from typing import Annotated, Any, Final
 

@@ -1,7 +1,5 @@
 """The ``entity/merge`` route, which merges several entities into one."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace

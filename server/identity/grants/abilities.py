@@ -1,7 +1,5 @@
 """What a token can do with a KV secret, in terms that can be compared between paths, mounts and KV versions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the users whom the grants of a holder concern, and the policies that their tokens can have."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace

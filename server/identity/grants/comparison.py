@@ -4,8 +4,6 @@ Both states are evaluated by the ACL that authorizes requests, for each token th
 that stand for all secrets at the path. The grants of different holders only add up, so each holder is compared alone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

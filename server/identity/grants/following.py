@@ -3,8 +3,6 @@
 Policy rules name API paths and stay behind, so a grant that followed unchecked would shed their restrictions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ....common.errors import InvalidRequest

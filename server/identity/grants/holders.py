@@ -4,8 +4,6 @@ Without grants, the caller would write a policy and attach it. So the same two r
 policy name ``grant-<id of the entity or group>``. No such policy is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from math import inf

@@ -1,7 +1,5 @@
 """Gives the grants of an entity that is merged into another one to that target, in the transaction of the merge."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The grants of one holder follow all together, because a narrow grant can restric
 stay, and those that restrict the holder at the new path are copied there.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

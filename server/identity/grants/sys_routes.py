@@ -1,7 +1,5 @@
 """``sys/grants``: shares KV secrets and folders with entities and groups."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import field
 from typing import Annotated, Any, Final

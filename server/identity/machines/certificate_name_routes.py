@@ -1,7 +1,5 @@
 """``identity/certificate-name``: gives a DNS name to a machine, whose hosts can then obtain certificates for it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Which DNS names a machine can have in its certificates. These functions are pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

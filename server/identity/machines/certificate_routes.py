@@ -1,7 +1,5 @@
 """``identity/machine-certificate``: ``caveau sync`` learns whether its certificate is due, and obtains a new one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ A host sends only keywords and the names of Compose services, so that no value a
 of a report. The sentences and the commands are written here.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

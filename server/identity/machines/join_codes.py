@@ -1,7 +1,5 @@
 """Encodes the join code of a machine. ``cli/machines/join_code.py`` describes the format, and decodes it."""
 
-from __future__ import annotations
-
 import hashlib
 import zlib
 from base64 import urlsafe_b64encode

@@ -1,7 +1,5 @@
 """Finds the role and the entity of a machine, for the routes below ``identity/machine``."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Annotated, Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """``identity/machine/NAME/manifests``: what a cluster needs to read the secrets of a service account."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, Final
 

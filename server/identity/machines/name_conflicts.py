@@ -1,7 +1,5 @@
 """Keeps the server from taking a name for which a machine has certificates, with which it could pose as the server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from ....common.errors import InvalidRequest

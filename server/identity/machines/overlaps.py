@@ -3,8 +3,6 @@
 Every read is a subrequest, so a warning names only what the caller may see.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``identity/machine-report``: ``caveau sync`` says what it has delivered, and learns which secrets have changed."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """What the hosts of a machine report about their files, and how that compares with the secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import field

@@ -4,8 +4,6 @@ Every AppRole is therefore a machine. A Kubernetes role for one service account 
 Each change is a subrequest.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

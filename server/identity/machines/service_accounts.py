@@ -1,7 +1,5 @@
 """The Kubernetes role of a machine that is a service account, and its manifests for the External Secrets Operator."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from base64 import b64encode

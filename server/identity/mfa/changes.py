@@ -9,8 +9,6 @@ A login never becomes easier without proof or permission, so ``change_factors`` 
 - ``Enrollments.authorize``: a user without a second factor sets one up, during a login or through an invitation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final

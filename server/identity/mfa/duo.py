@@ -1,7 +1,5 @@
 """The Duo MFA client, which uses version 2 of the Auth API (https://duo.com/docs/authapi)."""
 
-from __future__ import annotations
-
 import base64
 import email.utils
 import hmac

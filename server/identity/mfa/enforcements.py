@@ -1,7 +1,5 @@
 """Routes for ``identity/mfa/login-enforcement``, the rules that determine which logins require MFA."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """Determines which logins require MFA. Most servers have no enforcements, and never import the rest of login MFA."""
 
-from __future__ import annotations
-
 import asyncio
 
 from ....common.errors import DamagedEntry, InvalidRequest

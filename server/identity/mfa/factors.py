@@ -1,7 +1,5 @@
 """Verifies MFA credentials: TOTP codes locally, and all other factors through an external provider."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace

@@ -6,8 +6,6 @@ any transaction, because this may call external providers. A single transaction 
 the token.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Any

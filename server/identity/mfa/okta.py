@@ -2,8 +2,6 @@
 (https://developer.okta.com/docs/reference/api/factors/).
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """``identity/mfa/self/passkeys``: the routes with which users manage their own passkeys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from functools import partial

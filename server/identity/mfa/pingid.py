@@ -2,8 +2,6 @@
 HS256.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,8 +1,6 @@
 """How users prove their identity to change their own factors. A token alone must not be enough, or a stolen token could
 be turned into a permanent login."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial

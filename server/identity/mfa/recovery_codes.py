@@ -3,8 +3,6 @@
 A code has 80 random bits, so a fast hash without a salt is enough to make the stored form useless.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import secrets

@@ -2,8 +2,6 @@
 redirects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from ....framework.clients.http_client import HttpClient, TransportError

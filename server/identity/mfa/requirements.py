@@ -10,8 +10,6 @@ changes edit. If such an enforcement covers a user before or after a change, eve
 ``admin-generate``, and every lost login or enforcement needs ``admin-destroy``. See ``_external_protection``.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ method, the enforcement ``own-choice`` for users who have a key, and the enforce
 auth mounts on which everyone needs one. Existing objects with the first two names are reused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any

@@ -1,7 +1,5 @@
 """A user's two-factor authentication (2FA) status. It is derived from the enforcements and keys that logins use."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``sys/mfa/validate``: the second phase of a login with MFA."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 from typing import Annotated, Any

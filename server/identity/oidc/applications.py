@@ -1,7 +1,5 @@
 """``identity/self/applications``: the applications that the caller may log in to."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

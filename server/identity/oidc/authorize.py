@@ -8,8 +8,6 @@ Unless the request has ``prompt=none``, the errors ``login_required``, ``consent
 ``account_selection_required`` are also meant for the UI, which interacts with the user and then repeats the request.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from dataclasses import replace

@@ -1,10 +1,8 @@
 """Code that the ``identity/oidc/`` routes share: record access, issuer URLs, and entity lookup."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
-from typing import Annotated, Any
+from typing import Annotated, Any, override
 
 from ....common.errors import InvalidRequest, NeedsLeader, existing
 from ....framework import Field, NoParams, Params, Response, View, list_, read
@@ -64,6 +62,7 @@ class OidcEngine(RouteGroup):
     address_instance: Callable[[], str]
     api_addr: Callable[[], str]
 
+    @override
     def __post_init__(self) -> None:
         super().__post_init__()
         self.oidc = OidcCollections()

@@ -3,8 +3,6 @@
 ``identity/oidc/assignment``: which entities and groups may log in to an application.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

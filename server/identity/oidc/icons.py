@@ -1,7 +1,5 @@
 """The icons of OIDC clients. They are stored apart from the clients, so that logins do not load them."""
 
-from __future__ import annotations
-
 import base64
 import re
 import struct

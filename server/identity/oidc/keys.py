@@ -4,8 +4,6 @@ A named key has a signing key pair and the next pair, whose public key is alread
 public key stays published until all tokens that it signed have expired.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Annotated, Any

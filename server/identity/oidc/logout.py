@@ -4,8 +4,6 @@ The user's token is in the browser's storage, which only the UI can read. The en
 The UI calls ``logout/check`` to learn whether it must ask the user first, and where it may redirect afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import math

@@ -3,8 +3,6 @@
 A password is enough to add a factor then, so the requirement does not protect these users from a stolen password yet.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield

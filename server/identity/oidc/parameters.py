@@ -4,8 +4,6 @@ Unknown parameters are ignored, as RFC 6749 requires. So is an optional paramete
 the text "undefined" that a script sends for a variable that is not set.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from typing import Annotated, Any, Final, NamedTuple

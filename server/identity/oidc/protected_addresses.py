@@ -1,7 +1,5 @@
 """The hosts that a ``protected_address`` covers: its own, or with ``https://*.example.com`` any one label there."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

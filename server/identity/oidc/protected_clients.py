@@ -1,7 +1,5 @@
 """Validates the client of a protected application, and keeps each host with one application."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Final

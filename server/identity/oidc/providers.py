@@ -1,7 +1,5 @@
 """``identity/oidc/provider``: OpenID providers for applications, with their discovery documents."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Annotated, Any
 

@@ -3,11 +3,9 @@
 Times are in seconds since the epoch, and lifetimes in seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any, Self
+from typing import Annotated, Any, Self, override
 
 import orjson
 
@@ -48,6 +46,7 @@ class Key(Settings):
     retired: tuple[tuple[float, Mapping[str, str]], ...] = ()
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a stored key, including its key pairs and retired public keys."""
         values = tuples(orjson.loads(raw))
@@ -202,6 +201,7 @@ class Client(Settings):
         """Return whether a grant is a login to this protected application, since it got its current address."""
         return self.is_same(grant.client_id, grant.client_instance)
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Omit some settings unless they are set, so that they do not change the responses for other clients."""
         optional = ["display_name", "upstream"]

@@ -5,8 +5,6 @@ family, whose hash is the grant's name, and each rotation changes the secret. On
 grant knows the family. A known family with an outdated secret therefore means that two parties hold these tokens.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import logging

@@ -1,8 +1,6 @@
 """``identity/oidc/role``, ``token`` and ``introspect``: identity tokens, with which services can identify each
 other."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The route group of ``identity/oidc``."""
 
-from __future__ import annotations
-
 from .applications import ApplicationRoutes
 from .gate.routes import GateRoutes
 from .gate.snippet_routes import ProxySnippetRoutes

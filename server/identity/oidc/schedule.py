@@ -1,7 +1,5 @@
 """The OIDC provider's work outside requests. The provider itself is imported only when there is some."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """``identity/oidc/scope``: named sets of claims that applications can request."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The login session behind a request to the OIDC provider, and the tokens that are derived from it."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence

@@ -3,8 +3,6 @@
 PyJWT is slow to import, and RSA is slow to compute, so call these functions in a thread.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import uuid

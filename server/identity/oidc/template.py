@@ -3,8 +3,6 @@
 Each directive is replaced by a complete JSON value, which is empty if the entity has no such value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

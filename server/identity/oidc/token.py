@@ -4,8 +4,6 @@ This implements RFC 6749 sections 4.1.3, 4.4, 5 and 6, RFC 7636 section 4.6, and
 5.3 and 12. An access token is a batch token without policies and without an entity. It only gives access to userinfo.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

@@ -3,8 +3,6 @@
 The documents follow OpenID Connect Discovery 1.0 and RFC 7517. They are public.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

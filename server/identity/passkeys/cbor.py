@@ -5,8 +5,6 @@ and without tags. A general decoder also follows tags, such as references to sha
 expand to gigabytes. The checks here take time in proportion to their input. They raise ValueError.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _UNSIGNED, _NEGATIVE, _BYTES, _TEXT, _ARRAY, _MAP, _TAG, _SIMPLE = range(8)  # the major types of RFC 8949

@@ -4,8 +4,6 @@ py_webauthn parses and verifies everything that a browser sends. It is imported 
 relying party ID and the origins come only from the stored configuration, never from a request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Callable, Iterable, Mapping

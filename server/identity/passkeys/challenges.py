@@ -5,8 +5,6 @@ MAC, and only used challenges are remembered. The MAC key exists only in the mem
 challenges. A restart or a change of leader therefore invalidates every challenge, and none can be used a second time.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 import struct

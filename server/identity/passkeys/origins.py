@@ -1,7 +1,5 @@
 """The addresses at which browsers allow passkeys."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 from urllib.parse import urlsplit

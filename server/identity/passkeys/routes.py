@@ -1,7 +1,5 @@
 """``identity/passkey``: the configuration of passkeys, and the passwordless login."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -5,8 +5,6 @@ own host, and permits nothing but revoking them. Another user's login revokes th
 one user. The cookie names that user, which makes an index unnecessary.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Final, NamedTuple

@@ -2,8 +2,6 @@
 layout.
 """
 
-from __future__ import annotations
-
 import secrets
 from bisect import bisect_left
 from collections import Counter
@@ -11,7 +9,7 @@ from collections.abc import AsyncIterator, Container, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar, override
+from typing import override
 
 import orjson
 
@@ -27,11 +25,10 @@ from ...mounts.mounts import MountEntry
 from .email_addresses import EmailAddresses
 from .records import Entity, Group, exact_name_key, name_key
 
-T = TypeVar("T", bound=Entity | Group)
 _BATCH_SIZE = 100  # members or grant records that are removed per transaction
 
 
-class Directory(Folder[T]):
+class Directory[T: Entity | Group](Folder[T]):
     """The entities or the groups of a namespace, stored by ID and indexed by name and alias.
 
     ``prefix`` is the storage prefix of the identity store. Names must be unique, as must pairs of mount and alias name.

@@ -9,8 +9,6 @@ applications still have its accounts. Releases up to 0.11.0 do not maintain the 
 decides whether it still has the address.
 """
 
-from __future__ import annotations
-
 import hashlib
 import unicodedata
 from collections import defaultdict

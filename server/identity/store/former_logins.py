@@ -10,8 +10,6 @@ A revocation follows these records, so using or issuing a token needs to read on
     identity/former-logins-of/<id>/<login key>  marks an entity or alias that such a record has named
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from ....framework.storage import ReadView, View

@@ -7,8 +7,6 @@ have the same mechanism in ``access/tokens/generations.py``, where a revocation 
     identity/generation/<kind>/<entity>/<login>    the same for only one of its logins
 """
 
-from __future__ import annotations
-
 import secrets
 
 from ....framework.storage import ReadView, View

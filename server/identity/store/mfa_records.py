@@ -7,10 +7,8 @@
 A namespace can use the methods of its parents. The secret of an entity is always in the entity's namespace.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
-from typing import Annotated, Any, ClassVar, Self
+from typing import Annotated, Any, ClassVar, Self, override
 
 import orjson
 
@@ -50,6 +48,7 @@ class TotpSettings(StoredSettings):
     ] = 1
     max_validation_attempts: Annotated[int, Field("How many consecutive wrong codes are allowed per period.")] = 5
 
+    @override
     def check(self) -> None:
         """Raise InvalidRequest for the first TOTP setting that is missing, out of range or unsupported."""
         for invalid, problem in (
@@ -83,6 +82,7 @@ class DuoSettings(StoredSettings):
     use_passcode: Annotated[bool, Field("Whether users enter a passcode instead of confirming a push.")] = False
     username_format: _UserName = ""
 
+    @override
     def wire(self) -> dict[str, Any]:
         return {"api_hostname": self.api_hostname, "mount_accessor": "", "pushinfo": self.push_info,
                 "use_passcode": self.use_passcode, "username_format": self.username_format}  # fmt: skip
@@ -108,6 +108,7 @@ class OktaSettings(StoredSettings):
     primary_email: Annotated[bool, Field("Whether user names are primary e-mail addresses.")] = False
     username_format: _UserName = ""
 
+    @override
     def wire(self) -> dict[str, Any]:
         """Return the settings in the format of the API, without the API token."""
         host_fields: dict[str, Any] = {"base_url": self.base_url} if self.production is None else {
@@ -132,6 +133,7 @@ class PingIdSettings(StoredSettings):
     authenticator_url: str = ""
     username_format: _UserName = ""
 
+    @override
     def wire(self) -> dict[str, Any]:
         return {"use_signature": self.use_signature, "idp_url": self.idp_url, "org_alias": self.org_alias,
                 "admin_url": self.admin_url, "authenticator_url": self.authenticator_url}  # fmt: skip
@@ -155,10 +157,12 @@ class Method(StoredRecord):
     def kind(self) -> str:
         return self.settings.kind
 
+    @override
     def dump(self) -> bytes:
         return to_stored({"id": self.id, "name": self.name, "kind": self.kind, "settings": self.settings})
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a stored MFA method, using the settings class for its kind."""
         values = orjson.loads(raw)
@@ -240,6 +244,7 @@ class Secret(StoredRecord):
     passkey_only: bool = later_field(False, ignorable=True)
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a stored secret, including its nested TOTP key."""
         values = tuples(orjson.loads(raw))

@@ -6,10 +6,8 @@
 Binary values are in unpadded base64url, as in WebAuthn's JSON. Times are in seconds since the epoch.
 """
 
-from __future__ import annotations
-
 from dataclasses import field, replace
-from typing import Any, Final, Self
+from typing import Any, Final, Self, override
 
 import orjson
 
@@ -69,6 +67,7 @@ class Passkeys(StoredRecord):
     passkeys: tuple[Passkey, ...]
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode the stored record, including its nested passkeys."""
         values = orjson.loads(raw)

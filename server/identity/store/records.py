@@ -3,13 +3,11 @@
 Times are in seconds since the epoch.
 """
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from collections.abc import Iterable, Mapping
 from dataclasses import field, replace
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar, Self, override
 
 import orjson
 
@@ -114,6 +112,7 @@ class Entity(StoredRecord):
         return replace(self, aliases=tuple(alias if old.id == alias.id else old for old in self.aliases))
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a stored entity, including its aliases."""
         values = _decode_fields(raw)
@@ -147,6 +146,7 @@ class Group(StoredRecord):
         return () if self.alias is None else (self.alias,)
 
     @classmethod
+    @override
     def load(cls, raw: bytes) -> Self:
         """Decode a stored group, including its alias if it has one."""
         values = _decode_fields(raw)

@@ -11,8 +11,6 @@ An entity has a limited number of grants of each of these two kinds. Each new gr
 timer deletes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from functools import cached_property

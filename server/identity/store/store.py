@@ -29,12 +29,10 @@ The keys for names are hashes, so that names can have any length and any charact
 case-sensitive (see ``Directory._link``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
 from ....common.clock import Clock
 from ....common.errors import DamagedEntry, PermissionDenied, existing
@@ -74,9 +72,11 @@ class _RecordingView(ReadView):
         self.entries: list[tuple[str, bytes | None]] = []
         self._view = view
 
+    @override
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
         return await self._view.list(prefix, after, limit)
 
+    @override
     async def get(self, key: str) -> bytes | None:
         """Read ``key`` from the wrapped view, and append the key and its value (None if missing) to ``entries``."""
         raw = await self._view.get(key)

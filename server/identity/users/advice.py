@@ -1,7 +1,5 @@
 """Keeps the lookups for a revocation's report from preventing the revocation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """``identity/revocation-effects``: says what an event would revoke, so that a client can ask for confirmation."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Annotated, Any, Final
 

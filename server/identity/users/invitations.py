@@ -5,8 +5,6 @@ is accepted, the account has a random password that never leaves the server. Acc
 password, so any other password change also invalidates the invitation.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """``identity/entity/id/ID/lost-phone``: removes a user's authenticator and passkeys, and revokes their sessions."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Any, Final
 

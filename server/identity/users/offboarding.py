@@ -4,8 +4,6 @@ The user loses all access in the request's transaction. Leases can only be revok
 involve other systems. The server keeps retrying those that fail, as it does for any revoked token.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping

@@ -1,7 +1,5 @@
 """What is true after a password reset or a lost phone: which logins remain, and what their user still needs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Creates userpass users and resets their passwords. Each step is a subrequest."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable
 from dataclasses import field

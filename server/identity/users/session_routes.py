@@ -1,7 +1,5 @@
 """The routes that list and revoke sessions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Annotated, Final
 

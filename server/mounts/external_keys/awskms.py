@@ -1,8 +1,6 @@
 """External keys in AWS Key Management Service (KMS)."""
 
-from __future__ import annotations
-
-from typing import Any
+from typing import Any, override
 
 from ....framework.external_keys import Padding
 from ....storage.seals import rest
@@ -19,6 +17,7 @@ class Plugin(KeySource):
         server_credentials = host.server_credentials
         self._kms = AwsKms(host.transport, server_credentials=server_credentials, seconds=TIMEOUT_SECONDS, **options)
 
+    @override
     def key(self, settings: Settings) -> AwsKey:
         return AwsKey(self._kms, string_settings(settings, ["kms_key_id"], ["kms_key_id"])["kms_key_id"])
 

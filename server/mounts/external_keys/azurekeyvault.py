@@ -1,9 +1,7 @@
 """RSA and EC keys in an Azure Key Vault, or in a Managed HSM."""
 
-from __future__ import annotations
-
 import re
-from typing import Any
+from typing import Any, override
 
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
@@ -31,6 +29,7 @@ class Plugin(KeySource):
             client=options["client_id"], secret=options["client_secret"],
         )  # fmt: skip
 
+    @override
     def key(self, settings: Settings) -> AzureKey:
         """Return a handle for the key name and version in ``settings``, without contacting Azure. Raises InvalidRequest
         if they are invalid.

@@ -4,8 +4,6 @@ sys/external-keys/config/<config>       how to reach an HSM or KMS: ``plugin`` a
 sys/external-keys/key/<config>/<key>    a key in it, and the mounts that may use the key
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

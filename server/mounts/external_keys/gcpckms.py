@@ -1,8 +1,7 @@
 """RSA and EC keys in Google Cloud's Key Management Service."""
 
-from __future__ import annotations
-
 import re
+from typing import override
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
@@ -31,6 +30,7 @@ class Plugin(KeySource):
         )  # fmt: skip
         self._location = "projects/{}/locations/{}".format(*_validate_names(options["project"], options["region"]))
 
+    @override
     def key(self, settings: Settings) -> GoogleKey:
         """Return a handle for the key ring, key and version (by default 1) in ``settings``, without contacting Google
         Cloud.

@@ -1,8 +1,6 @@
 """Keys in a PKCS #11 token."""
 
-from __future__ import annotations
-
-from typing import Any
+from typing import Any, override
 
 from asn1crypto.algos import DigestInfo
 from asn1crypto.core import Null
@@ -37,10 +35,12 @@ class Plugin(KeySource):
             raise InvalidRequest(f"slot must be a number, not {slot!r}") from None
         self._token = Pkcs11Token(host.libraries[lib], options["pin"], slot=number, label=label, serial=serial)
 
+    @override
     def check(self) -> None:
         with self._token.session():
             pass
 
+    @override
     def key(self, settings: Settings) -> Pkcs11Key:
         """Return a handle for the key with the ``id`` or ``label`` in ``settings``. Raises InvalidRequest if both are
         missing, or if an ID that starts with ``0x`` is not hexadecimal.

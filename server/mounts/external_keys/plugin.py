@@ -1,14 +1,12 @@
 """The interface of external key plugins. Each plugin accesses the keys in one kind of HSM or KMS."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from base64 import b64encode
 from collections.abc import Coroutine, Mapping, Sequence
 from functools import cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ....common.errors import InvalidRequest
 from ....common.host.optional_packages import extra
@@ -18,7 +16,6 @@ if TYPE_CHECKING:
     from ....framework.clients.http_client import HttpClient
     from ....storage.seals.rest import Transport
 
-T = TypeVar("T")
 
 Settings = Mapping[str, Any]
 
@@ -61,7 +58,7 @@ class Host:
 
         return self._clients.setdefault(trusted, HttpClient(trusted))
 
-    def _run_blocking(self, request: Coroutine[Any, Any, T]) -> T:
+    def _run_blocking[T](self, request: Coroutine[Any, Any, T]) -> T:
         """Run a request on the event loop, which keeps connections open, and block the calling thread until it is
         done.
         """

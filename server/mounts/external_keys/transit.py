@@ -1,8 +1,6 @@
 """Keys in the transit engine of another server: Caveau, OpenBao or Vault."""
 
-from __future__ import annotations
-
-from typing import Any
+from typing import Any, override
 from urllib.parse import quote
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
@@ -37,6 +35,7 @@ class Plugin(KeySource):
             server_name=options["tls_server_name"],
         )  # fmt: skip
 
+    @override
     def key(self, settings: Settings) -> TransitKey:
         """Return a handle for the transit key name and version in ``settings``, without contacting the server. Raises
         InvalidRequest if the version is not a number.

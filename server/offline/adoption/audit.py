@@ -1,7 +1,5 @@
 """Migrates the audit devices, including their HMAC salts."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Migrates the client count configuration and the monthly activity log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

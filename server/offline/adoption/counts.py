@@ -4,8 +4,6 @@ Every old object must be in the new store, be listed in the report with a reason
 new store itself instead of trusting the code that wrote it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from ....framework.formats.protobuf import Empty

@@ -1,7 +1,5 @@
 """Migrates the cubbyholes of tokens, including the wrapped responses of wrapping tokens."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Migrates entities with their aliases and MFA secrets, groups, MFA methods and login enforcements."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import replace
 from functools import partial

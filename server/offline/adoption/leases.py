@@ -1,7 +1,5 @@
 """Migrates secret leases. They keep their IDs and their expiration times."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any

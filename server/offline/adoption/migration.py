@@ -1,7 +1,5 @@
 """Migrates the data of an old server to a new server that is empty, unsealed and not yet serving requests."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace

@@ -1,9 +1,6 @@
 """Writes a mount's data to the new store during a migration."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import orjson
 
@@ -14,8 +11,6 @@ from ....storage.transactions.prefix import PrefixView
 from ...access.expiry.lease_index import escape
 from .old_namespace import OldNamespace
 from .old_server import OldMountData
-
-T = TypeVar("T")
 
 
 class NewMountWriter:
@@ -47,7 +42,7 @@ class NewMountWriter:
             self._written += len(entries)
             self._report.progress(self._api_path, self._written)
 
-    async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
+    async def run[T](self, work: Callable[[View], Awaitable[T]]) -> T:
         """Flush, then run ``work`` in a transaction on the mount's new storage and return its result."""
         await self.flush()
         return await self._store.run(lambda txn: work(PrefixView(txn, self._prefix)))

@@ -1,7 +1,5 @@
 """Migrates the identity token and OIDC provider configuration: keys, roles, clients, scopes and assignments."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Decrypts the data of an old server with its unseal key shares or its auto-unseal seal."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,10 +1,8 @@
 """A namespace of the old server, paired with the new namespace that it is migrated to."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from ....common.records import record_class
 from ....framework.adoption import skip_on_error
@@ -14,8 +12,6 @@ from ...namespaces.tenant import Tenant
 from .old_server import OldMountData, OldServer
 from .proto import Bucket
 from .report import Report
-
-M = TypeVar("M", bound=Message)
 
 
 @record_class(frozen=True, slots=True)
@@ -55,11 +51,11 @@ class OldNamespace:
         """Return an entry decoded as JSON, or None if it does not exist."""
         return self.server.barrier.json(self.prefix + key)
 
-    def read_message(self, message_class: type[M], key: str) -> M:
+    def read_message[M: Message](self, message_class: type[M], key: str) -> M:
         """Decode an entry that is a Protocol Buffers message. A missing entry gives an empty message."""
         return message_class.decode(self.server.barrier.get_decompressed(self.prefix + key) or b"")
 
-    def read_bucket(self, message_class: type[M], key: str) -> Iterator[tuple[str, M]]:
+    def read_bucket[M: Message](self, message_class: type[M], key: str) -> Iterator[tuple[str, M]]:
         """Yield the IDs and the objects that are packed into one entry of the old identity mount."""
         return ((item.id, message_class.decode(item.message.value)) for item in self.read_message(Bucket, key).items)
 

@@ -1,10 +1,8 @@
 """Read access to the stored data of a Vault or OpenBao server and of its mounts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import field
-from typing import Any
+from typing import Any, override
 
 from ....common.records import record_class
 from ....storage.vault_data import EntryCopy, OldBarrier
@@ -28,21 +26,25 @@ class OldMountData(OldEntry):
     prefix: str  # the mount's storage prefix
     _read_areas: set[str] = field(default_factory=set)  # the storage areas that the engine has read
 
+    @override
     def get(self, key: str) -> bytes | None:
         """Return the decrypted value at ``key`` in the mount, or None, and mark its storage area as read."""
         self._read_areas.add(_storage_area(key))
         return self.server.barrier.get(self.prefix + key)
 
+    @override
     def json(self, key: str) -> Any:
         """Return the value at ``key`` in the mount, parsed as JSON, and mark its storage area as read."""
         self._read_areas.add(_storage_area(key))
         return self.server.barrier.json(self.prefix + key)
 
+    @override
     def names(self, folder: str = "") -> list[str]:
         """Return the names directly inside ``folder``, and mark its storage area as read."""
         self._read_areas.add(_storage_area(folder))
         return self.server.barrier.names(self.prefix + folder)
 
+    @override
     def keys(self, folder: str = "") -> Iterator[str]:
         """Iterate over all keys below ``folder``, relative to the mount, and mark its storage area as read."""
         self._read_areas.add(_storage_area(folder))

@@ -1,7 +1,5 @@
 """Migrates the ACL policies and password policies of a namespace."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The Protocol Buffers messages in which Vault and OpenBao store identities, MFA settings and client counts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ....framework.formats.protobuf import Message, Timestamp, field

@@ -1,7 +1,5 @@
 """The migration report that is shown to the operator."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

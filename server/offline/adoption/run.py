@@ -4,8 +4,6 @@ The new store is built in a temporary directory and then copied to its destinati
 configured store is always empty, complete, or has a marker that prevents a server from starting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Collection, Sequence

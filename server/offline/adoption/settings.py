@@ -1,7 +1,5 @@
 """Migrates server-wide settings, quotas, the plugin catalog, external keys and user lockouts."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Mapping
 from dataclasses import asdict

@@ -4,8 +4,6 @@ The old server stores token IDs, so they can be hashed again in Caveau's way. To
 the same, so clients notice no difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any

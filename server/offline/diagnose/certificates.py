@@ -1,7 +1,5 @@
 """Checks a listener's TLS certificate and key: whether they match, and when the certificate expires."""
 
-from __future__ import annotations
-
 import stat
 from datetime import datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The checks, in the order in which a starting server would run into the problems."""
 
-from __future__ import annotations
-
 import asyncio
 import platform
 import resource

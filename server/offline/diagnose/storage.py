@@ -1,7 +1,5 @@
 """Checks whether the storage backend is accessible, and measures its latency."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

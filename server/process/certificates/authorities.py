@@ -1,7 +1,5 @@
 """Renews the root CA of ``caveau setup``, and runs the checks for CAs, certificates and secrets that expire soon."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

@@ -4,8 +4,6 @@ http-01 needs a separate port, which is open only while a certificate is being r
 itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

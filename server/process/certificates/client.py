@@ -1,7 +1,5 @@
 """An ACME client (RFC 8555), with the features that a server needs for its own certificate."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import binascii

@@ -1,7 +1,5 @@
 """The errors of the ACME client, which the renewer handles without importing that client."""
 
-from __future__ import annotations
-
 from ....common.errors import CaveauError
 
 

@@ -1,7 +1,5 @@
 """Obtains certificates from a PKI mount of this server. Listeners with the same names, on any node, share one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """A certificate with its chain and its key, in one PEM file whose first line records where it was issued."""
 
-from __future__ import annotations
-
 import datetime
 import hashlib
 import logging

@@ -1,7 +1,5 @@
 """Obtains the certificate of a listener, and renews it before it expires."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

@@ -4,8 +4,6 @@ Until then, it has to be recognized, once: at the first start of a new server, o
 earlier. The name of a server's first CA proves nothing, because the guides and the UI suggest the same one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """Certificates for ``server -dev-tls``."""
 
-from __future__ import annotations
-
 import datetime
 import socket
 from pathlib import Path

@@ -3,8 +3,6 @@
 The nodes share only the event loop. Each has its own listener, cluster port and Raft storage.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -23,8 +23,6 @@
 The server exits when its standard input is closed, which happens however the test suite terminates.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import os
@@ -32,7 +30,7 @@ import stat
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, override
 from urllib.parse import unquote
 
 import orjson
@@ -73,6 +71,7 @@ class _ParentPipe(asyncio.Protocol):
     def __init__(self, ended: asyncio.Event) -> None:
         self._ended = ended
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         """Report that standard input was closed and trigger the shutdown, unless it has already begun."""
         if not self._ended.is_set():
@@ -95,9 +94,11 @@ class MovableClock(Clock):
     def __init__(self) -> None:
         self.ahead = 0.0
 
+    @override
     def time(self) -> float:
         return SystemClock.time() + self.ahead
 
+    @override
     def monotonic(self) -> float:
         return SystemClock.monotonic() + self.ahead
 

@@ -1,7 +1,5 @@
 """``server -dev``: a server that is ready to use, in memory or in a directory, with or without TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

@@ -1,7 +1,5 @@
 """The faults that a test can inject into the requests to a dev server: errors, delays and dropped connections."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ The real auth methods reach the issuer over HTTP, at ``/v1/sys/dev/issuer``, so 
 production. The issuer exists only after a test has called ``sys/dev/auth/TYPE`` with the root token.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

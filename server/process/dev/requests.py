@@ -1,7 +1,5 @@
 """Records the requests to a dev server, so that a test can see what its client has sent."""
 
-from __future__ import annotations
-
 from collections import deque
 from contextlib import suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """The additional startup and shutdown steps of ``server -dev``, including ``-dev-control`` and ``-dev-three-node``."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

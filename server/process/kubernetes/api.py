@@ -1,7 +1,5 @@
 """Requests to the Kubernetes API server, with the service account of this pod."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -3,8 +3,6 @@
 All pods have the same configuration. Only the first one initializes, and only if there has never been a server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import logging

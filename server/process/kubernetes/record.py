@@ -3,8 +3,6 @@
 The chart does not render this ConfigMap, because a forced update would reset it, and pruning could delete it.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from ....framework.concurrency import tasks

@@ -1,7 +1,5 @@
 """Storage reads for workers. The server returns entries as ciphertext over a stream, in the order of the requests."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence

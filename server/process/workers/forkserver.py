@@ -4,8 +4,6 @@ It is forked from the server after all modules are loaded, but before there are 
 survive a fork. All workers therefore share that memory, and start within milliseconds.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import signal

@@ -1,14 +1,12 @@
 """Manages the pool of worker processes, from the server process."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
 from collections.abc import Callable, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Any, Literal
+from typing import Any, Literal, override
 
 import orjson
 
@@ -133,12 +131,15 @@ class WorkerPool(Events):
 
     # Raft events
 
+    @override
     def on_follower(self, term: int, leader: Member | None) -> None:
         self._retire()
 
+    @override
     def on_failure(self, reason: str) -> None:
         self._retire()
 
+    @override
     def on_configuration_change(self, configuration: Configuration) -> None:
         self._changes.alone = [voter.id for voter in configuration.voters] == [self._core.role.node]
 

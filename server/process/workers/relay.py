@@ -4,11 +4,9 @@ There is one connection per device. The worker sends a group of entries, and the
 or with an empty message once they are recorded. Only then does the worker send the next group.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Final, cast
+from typing import Final, cast, override
 
 from ...audit.device import Device
 
@@ -24,9 +22,11 @@ class _MessageProtocol(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._received = bytearray()
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
+    @override
     def data_received(self, data: bytes) -> None:
         """Buffer ``data``, and pass the message without its length prefix to the callback once it is complete."""
         self._received += data
@@ -54,12 +54,15 @@ class Relay(_MessageProtocol, Device):
         self._on_written = on_written
         self._send_message(b"".join(entries))
 
+    @override
     def _on_message(self, message: bytes) -> None:
         self._on_written(message.decode())
 
+    @override
     def write(self, entries: Sequence[bytes]) -> None:
         raise NotImplementedError  # ``send`` is called instead
 
+    @override
     def close(self) -> None:
         self._loop.call_soon_threadsafe(self._transport.close)
 
@@ -72,5 +75,6 @@ class RelayReceiver(_MessageProtocol):
         super().__init__()
         self._record = record
 
+    @override
     def _on_message(self, message: bytes) -> None:
         self._record(message, lambda error: self._send_message(error.encode()))

@@ -1,7 +1,5 @@
 """Memory shared by all processes of a server: a ring buffer of changed keys, and a few counters."""
 
-from __future__ import annotations
-
 import mmap
 import struct
 from collections.abc import Collection, Iterable

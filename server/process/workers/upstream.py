@@ -19,8 +19,6 @@ Messages from the worker:
     answered [[ACCESS, COUNT], ...]   completed requests, for anomaly detection
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """The entry point of a worker process."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging
@@ -11,7 +9,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import fields, replace
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, override
 
 import orjson
 
@@ -59,8 +57,6 @@ _SERVER_ONLY_SETTINGS: Final[dict[str, Any]] = {
     setting.name: False for setting in fields(ListenerConfig) if setting.name.startswith("unauthenticated_")
 }
 """Disables the unauthenticated endpoints that describe the server, because a worker would describe itself instead."""
-
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 def run(
@@ -176,7 +172,9 @@ class _ServerConnector:
     def __init__(self, upstream: Upstream, listener: int) -> None:
         self._upstream, self._listener = upstream, listener
 
-    async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+    async def connect_to_leader[P: asyncio.BaseProtocol](
+        self, protocol: Callable[[], P]
+    ) -> tuple[asyncio.Transport, P]:
         """Open a Unix socket connection to the server process for forwarding requests. Returns its transport, and the
         protocol that the factory ``protocol`` created.
         """
@@ -248,10 +246,12 @@ class _RelayingBroker(Broker):
         super().__init__(config, clock, metrics, on_completed if tally is None else tally.record)
         self._upstream = upstream
 
+    @override
     async def _load_table(self, store: Store, *, active: bool) -> list[Entry]:
         # after a reload, the server's configuration may differ from this one
         return await self._read_stored_entries(store)
 
+    @override
     async def _create_device(self, entry: Entry, options: Options) -> Device:
         """Connect to the server process, and return a relay that sends entries to its audit device for ``entry``."""
         connection = self._upstream.open_connection("audit", entry.path, entry.salt)
@@ -262,6 +262,7 @@ def _forward_logs(upstream: Upstream) -> None:
     """Redirect all logging in this process to the server."""
 
     class Handler(logging.Handler):
+        @override
         def emit(self, record: logging.LogRecord) -> None:
             text = record.getMessage()
             if record.exc_info:

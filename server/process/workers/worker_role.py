@@ -1,12 +1,10 @@
 """Request routing in a worker, which handles read-only requests itself and forwards the others to the server."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, cast, override
 
 from ....common.errors import NeedsLeader, StoreError, Unavailable
 from ....framework import Response
@@ -54,18 +52,23 @@ class WorkerRole(Role):
         upstream.on_change = self._following.on_keys_changed
 
     @property
+    @override
     def is_standby(self) -> bool:
         return self._server.namespaces is not None
 
+    @override
     def track_store(self, store: Store) -> None:
         self._following.track_store(store)
 
+    @override
     async def serve(self) -> None:
         await self._server.serve(active=False)
 
+    @override
     async def is_current(self) -> bool:
         return self._upstream.changes.alone or await self._upstream.entries.is_current()
 
+    @override
     async def catch_up(self) -> None:
         """Wait until this worker has loaded the server's latest changes. Gives up silently if the server is
         unavailable.
@@ -75,6 +78,7 @@ class WorkerRole(Role):
                 self._upstream.read_changes()
             await self._following.wait_for_reload()
 
+    @override
     async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Handle a request in this worker if possible, and otherwise forward it to the server."""
         try:

@@ -7,8 +7,6 @@ heartbeat. Otherwise, the leader sends a *bare heartbeat*, which overtakes the s
 no commit index, so it neither changes nor acknowledges anything in the log, and is safe in any order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ..log.commands import EntryKind, decode_configuration

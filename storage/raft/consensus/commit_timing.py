@@ -5,8 +5,6 @@ the leader or a follower, and only that node's time counts. Finally, the entry w
 which takes long if the leader has meanwhile begun to sync a later entry.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 from math import inf
 

@@ -2,8 +2,6 @@
 trailing entries stay, so that a follower that was briefly offline does not need a snapshot. A leader keeps more of them
 for a member that lags."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from math import inf

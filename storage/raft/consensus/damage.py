@@ -10,8 +10,6 @@ A node can be damaged in two ways:
 A damaged node sends DamageReport to all peers. A healthy node sends nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from math import inf

@@ -8,8 +8,6 @@ Three extensions come from the dissertation:
 - Leadership transfer (§3.10): TimeoutNow starts an election that skips the pre-vote and overrides the lease.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ..interface import Role, Server

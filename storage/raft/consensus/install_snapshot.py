@@ -9,8 +9,6 @@ A follower whose state machine is damaged also gets a snapshot. It keeps its log
 so the snapshot can be older than the state machine that it replaces. The follower then applies the later entries again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 from collections.abc import Callable

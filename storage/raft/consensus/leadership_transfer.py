@@ -1,7 +1,5 @@
 """Leadership transfer (dissertation §3.10): the leader makes another voter take over, without an election timeout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ..interface import MembershipRefused

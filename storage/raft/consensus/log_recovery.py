@@ -16,8 +16,6 @@ vote, and win with it later. One round of requests is not enough either; see ``h
 A marker on the disk records that the log is incomplete, so a restart repeats the recovery from the beginning.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import replace

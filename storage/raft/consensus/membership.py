@@ -4,8 +4,6 @@ Only one node changes at a time, so every quorum before the change overlaps ever
 a learner, so that commits do not wait for it while it catches up (§4.2.1).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The I/O that the algorithm delegates to its caller: messages to send, and disk tasks to run on threads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import field, replace
 from typing import Any

@@ -4,8 +4,6 @@ Only ``match_index`` counts towards a commit, and only an acknowledgement raises
 window merely decide what is sent when. A wrong guess costs time, because the follower checks every request (§5.3).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import field
 from enum import StrEnum

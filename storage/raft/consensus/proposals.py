@@ -1,7 +1,5 @@
 """Proposals: commands that clients submit for the log, from the queue until they are applied or have failed."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import field, replace

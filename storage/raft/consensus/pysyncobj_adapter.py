@@ -9,13 +9,11 @@ differently, so the adapter reads each result from the log, and stops the node i
 relies on three undocumented parts, which a self-check tries at import time.
 """
 
-from __future__ import annotations
-
 import _socket
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
-from typing import Any, cast
+from typing import Any, cast, override
 from zlib import crc32
 
 from ....common.host.library_parts import needs
@@ -216,6 +214,7 @@ class _Settings(SyncObjConf):  # type: ignore[misc]
 class _Node(Node):  # type: ignore[misc]
     """A node whose hash is the same in every process, so that simulations are reproducible."""
 
+    @override
     def __hash__(self) -> int:
         return crc32(self.id.encode())
 

@@ -12,8 +12,6 @@ corresponds to etcd's Ready loop::
     raft.finish_cycle(updates)          # completes the proposals and reads
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ one round of heartbeats for all pending reads, or skips the round while it has a
 index from the leader. The read then waits until its own node has applied that index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 

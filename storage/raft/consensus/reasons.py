@@ -3,8 +3,6 @@
 Reasons never leave the node, and a healthy cluster produces none. The lab turns them into sentences.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from ..transport.messages import Message

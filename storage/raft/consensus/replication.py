@@ -13,8 +13,6 @@ Beyond figure 2:
   not reach a quorum although its heartbeats do (see ``stalls``).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from math import inf

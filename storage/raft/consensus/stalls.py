@@ -7,8 +7,6 @@ stream moves: with a response to a request on it, or with a receipt for a part o
 A wrong verdict costs a reconnect or an election, but is never unsafe.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable

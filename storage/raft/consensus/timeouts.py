@@ -4,8 +4,6 @@ A cluster in one rack detects a failed leader within about a second, and a clust
 slow link for a failure. The leader sends its election timeout to the followers in every AppendEntries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Self
 

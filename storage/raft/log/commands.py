@@ -1,7 +1,5 @@
 """The commands in log entries: one byte for the kind, followed by msgpack. Values are ciphertext."""
 
-from __future__ import annotations
-
 from enum import IntEnum
 from itertools import chain
 from typing import Any

@@ -1,8 +1,6 @@
 """The file operations of the write-ahead log, behind an interface so that tests can simulate a power failure between
 any two of them."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

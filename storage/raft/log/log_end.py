@@ -4,8 +4,6 @@ It is written after each sync of the log, without a sync of its own. After a pow
 the log, but it is never ahead unless entries were lost.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

@@ -1,8 +1,6 @@
 """A node's persistent state (figure 2): its log, its current term and its vote. The entries that are not compacted are
 in memory, and every change is also queued in the write-ahead log."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from threading import Condition

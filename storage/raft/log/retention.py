@@ -3,8 +3,6 @@
 A retained segment has another suffix, so that a starting node does not read it.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

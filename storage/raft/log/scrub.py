@@ -4,8 +4,6 @@ Only the durable part of the log is read. That part never changes, because even 
 record. However, compaction can delete or recycle a segment at any time.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Each record also states how much of the segment was durable when it was written.
 corruption of acknowledged data. Damage after the last one is a torn write, which a power failure interrupted.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from enum import IntEnum

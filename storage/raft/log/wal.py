@@ -11,8 +11,6 @@ writing, which must therefore not contain an earlier, acknowledged record.
 Segments whose entries are compacted are deleted or recycled.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import logging
 from collections import deque

@@ -1,7 +1,5 @@
 """The interface of the state machine, and the updates in which committed entries are applied to it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 from types import MappingProxyType

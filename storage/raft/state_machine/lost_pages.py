@@ -4,8 +4,6 @@ A disk that drops a flush can keep some pages of a checkpoint and lose others. S
 version of an entry still decrypts. Only the log shows that the entry was overwritten or deleted.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ A commit waits only until the log is durable, not for SQLite, which is slower th
 written to the file later, in one transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import filterfalse

@@ -1,7 +1,5 @@
 """The temporary files of the snapshots that a node sends and receives with InstallSnapshot."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import closing, suppress

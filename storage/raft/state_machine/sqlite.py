@@ -7,8 +7,6 @@ always match. That needs no fsync: after a crash the file may be slightly behind
 An installed or restored snapshot becomes a new file with the next generation number. The highest one is current.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import struct

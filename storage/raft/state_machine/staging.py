@@ -6,8 +6,6 @@ the log replays some chunks, which are then skipped. The file is deleted only wh
 is durable.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The SQLite file of a state machine: its schema, and how to create, rename and delete it safely."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import struct

@@ -6,8 +6,6 @@ state machine. They are stored exactly as in the database, so the copy contains 
 rewritten before a change to one of them is acknowledged.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import sqlite3

@@ -1,7 +1,5 @@
 """Verifies a copy of the state machine before it is sent to another node or installed."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 SQLite restarts its WAL, which keeps it from growing, if a checkpoint completes while nobody is writing.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The interface through which a node sends and receives messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

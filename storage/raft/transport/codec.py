@@ -4,8 +4,6 @@ These names must never change, because nodes of different versions share a clust
 version may add fields and message types. Older nodes ignore them, so the cluster must also work without them.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import Any, get_origin, get_type_hints
 

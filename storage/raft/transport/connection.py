@@ -4,14 +4,12 @@ The side that has dialed greets first. The other side greets once it has accepte
 rejected never counts itself as connected.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket
 from collections.abc import Callable, Collection, Mapping
 from math import inf
-from typing import Any, Protocol, cast
+from typing import Any, Protocol, cast, override
 
 from ..interface import DiskIdentity
 from .base import Receiver, is_on_replication_stream
@@ -111,6 +109,7 @@ class PeerConnection(asyncio.Protocol):
     def is_inbound(self) -> bool:
         return self._expected_peer is None
 
+    @override
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Start the greetings, or abort the connection if the peer's identity or ALPN protocol is unexpected."""
         stream = cast(asyncio.Transport, transport)
@@ -162,6 +161,7 @@ class PeerConnection(asyncio.Protocol):
             self._transport.close()
             self._owner.unregister(self)
 
+    @override
     def data_received(self, data: bytes) -> None:
         self._buffer += data
         self.received_at = self._loop.time()
@@ -218,6 +218,7 @@ class PeerConnection(asyncio.Protocol):
         if self._owner.name_of(self) != name:
             _log.warning("node %s has started on a replaced disk", name)
 
+    @override
     def connection_lost(self, error: Exception | None) -> None:
         """Unregister the connection, and resolve ``lost``. Idempotent."""
         self._transport = None

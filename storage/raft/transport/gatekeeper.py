@@ -4,8 +4,6 @@ The member is the process that responds at the recorded address. If none respond
 after a move or behind NAT. Without this rule, a copy would acknowledge writes that the member does not have.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Protocol

@@ -3,8 +3,6 @@
 No message names its sender, because the transport authenticates it. ``codec`` maps these classes to the wire format.
 """
 
-from __future__ import annotations
-
 from ....common.records import record_class
 from ..log.wal import Entry
 

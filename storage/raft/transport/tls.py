@@ -11,8 +11,6 @@ agree on this. A peer that opens another connection later has lost the earlier o
 All connections to a peer lead to one process, which ``Gatekeeper`` chooses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

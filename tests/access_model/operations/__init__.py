@@ -5,8 +5,6 @@ actor may try any operation: the server decides. It sends a request that removes
 ``Step.give_up``, and one that has a dry run with ``Step.rehearse``.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import pkgutil

@@ -1,7 +1,5 @@
 """Operations on accounts, entities, groups and invitations."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Requests that need approvals."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Operations on client certificates and their CA, which is in the root namespace wherever the certificates log in."""
 
-from __future__ import annotations
-
 import ssl
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Operations of an administrator who keeps the configuration in files."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import policies
 from caveau.tests.access_model.exceptions import MayEnd
 from caveau.tests.access_model.policies import Rule

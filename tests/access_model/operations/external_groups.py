@@ -1,7 +1,5 @@
 """Logins through an identity provider, which decides who is in the external group ``staff``."""
 
-from __future__ import annotations
-
 import jwt
 from caveau.tests.access_model import events, logins
 from caveau.tests.access_model.client import DAY

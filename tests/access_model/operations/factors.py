@@ -1,7 +1,5 @@
 """Operations on authenticator apps, recovery codes, passkeys and login enforcements."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import events, logins, manual
 from caveau.tests.access_model.credentials import App, Credential, Origin, key_in
 from caveau.tests.access_model.exceptions import MayBeEasier

@@ -1,7 +1,5 @@
 """Operations of browsers that visit a protected application. The model sends what its reverse proxy would."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, urlencode, urlsplit
 

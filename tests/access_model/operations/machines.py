@@ -1,7 +1,5 @@
 """Operations on two machines: a host, which redeems its join codes, and a Kubernetes workload."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from caveau.tests.access_model import events, logins, manual

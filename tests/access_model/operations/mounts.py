@@ -1,7 +1,5 @@
 """Operations on KV mounts and auth mounts."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import events, logins
 
 

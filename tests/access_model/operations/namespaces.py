@@ -1,7 +1,5 @@
 """Operations on a namespace below that of the users, which has a token of its own."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import manual
 from caveau.tests.access_model.client import DAY
 from caveau.tests.access_model.credentials import Credential, Origin

@@ -1,7 +1,5 @@
 """Operations of an application whose users log in through the OIDC provider."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import applications
 from caveau.tests.access_model.world import REDIRECT_URI
 

@@ -1,7 +1,5 @@
 """Operations on AppRoles, whose role IDs are the names of their aliases, and can change."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import applications, events, logins, manual
 from caveau.tests.access_model.credentials import Credential, Origin
 

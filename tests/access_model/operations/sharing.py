@@ -1,7 +1,5 @@
 """Operations on secrets, grants and the policies that concern them."""
 
-from __future__ import annotations
-
 from math import inf
 
 from caveau.tests.access_model import policies

@@ -1,7 +1,5 @@
 """Operations on tokens, sessions, leases, pending logins and the clock."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from caveau.tests.access_model import events, logins, manual

@@ -1,7 +1,5 @@
 """Operations on webhooks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from caveau.tests.access_model import manual

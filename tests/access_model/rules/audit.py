@@ -1,7 +1,5 @@
 """The audit log records each request of an operation, and contains no token or password."""
 
-from __future__ import annotations
-
 import orjson
 from caveau.tests.access_model.world import PASSWORDS
 

@@ -1,7 +1,5 @@
 """The server does not deny a request that Vault or the documentation allows, and no request causes a server error."""
 
-from __future__ import annotations
-
 import re
 
 from caveau.tests.access_model import policies

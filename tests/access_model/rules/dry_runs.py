@@ -1,7 +1,5 @@
 """A dry run changes nothing, and reveals nothing that the caller could not learn from the request itself."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model.world import may_read_grants
 
 

@@ -3,8 +3,6 @@
 The operations check the changes that they request. These checks find the changes that nobody requested.
 """
 
-from __future__ import annotations
-
 from caveau.tests.access_model import logins
 
 DIFFICULTIES = ("only the password", "the password and a new app", "a second factor")

@@ -1,7 +1,5 @@
 """Rule 1: only a caller who may change a grant changes it. Rule 2: a deny always beats a grant."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import policies
 
 

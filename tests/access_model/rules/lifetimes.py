@@ -1,7 +1,5 @@
 """Rule 4: a credential does not outlive what it was derived from. It also does not end for any other reason."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import events, manual
 from caveau.tests.access_model.exceptions import MayEnd
 

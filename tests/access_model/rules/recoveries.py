@@ -1,7 +1,5 @@
 """After an offboarding or a recovery, every old password fails, unless the response has named its login."""
 
-from __future__ import annotations
-
 import json
 
 _HIDDEN = ("a login that you may not see", '"remaining_logins": [""', '"kind": "login", "name": ""')

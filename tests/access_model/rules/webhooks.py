@@ -1,7 +1,5 @@
 """Rule 4, for webhooks: a webhook delivers the events that its owner may see now, and no others."""
 
-from __future__ import annotations
-
 from caveau.tests.access_model import events, policies
 
 

@@ -1,7 +1,5 @@
 """``caveau app``."""
 
-from __future__ import annotations
-
 import json
 
 from .test_user_import import api as api

@@ -1,7 +1,5 @@
 """``caveau apply`` and ``caveau plan``, used interactively and in CI pipelines."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

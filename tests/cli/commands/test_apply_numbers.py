@@ -1,7 +1,5 @@
 """``apply`` keeps apart numbers and text that resembles them."""
 
-from __future__ import annotations
-
 
 def applied_value(api, cli, tmp_path, text):
     (tmp_path / "home.yaml").write_text(f"secret/router:\n  value: {text}\n")

@@ -1,7 +1,5 @@
 """``caveau apply`` does not delete what its caller logs in with, unless it is told to."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.peers import caveau_server
 

@@ -1,7 +1,5 @@
 """``caveau audit report`` on files and on standard input."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

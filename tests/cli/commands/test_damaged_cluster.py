@@ -1,7 +1,5 @@
 """What the commands advise in a damaged cluster. ``tests/server/cluster/test_healing.py`` tests the responses."""
 
-from __future__ import annotations
-
 import pytest
 
 from ..conftest import Runner

@@ -1,7 +1,5 @@
 """``debug``: the contents of the bundle, and how missing data is reported."""
 
-from __future__ import annotations
-
 import json
 import stat
 import tarfile

@@ -1,7 +1,5 @@
 """``events subscribe`` prints events as they arrive."""
 
-from __future__ import annotations
-
 from ..stub import StubResponse, serving
 
 LINES = b'{"id":"1"}\n{"id":"2"}\n'

@@ -1,7 +1,5 @@
 """``caveau grant``, and grants in ``operator copy``."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.http.client import APIError, Client, response_data
 from caveau.cli.http.settings import Settings

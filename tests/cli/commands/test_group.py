@@ -1,7 +1,5 @@
 """``group``, and the commands of ``user`` that show and disable accounts."""
 
-from __future__ import annotations
-
 import json
 import re
 

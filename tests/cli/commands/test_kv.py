@@ -2,8 +2,6 @@
 patch capability.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """``kv import`` and ``kv export``."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """``kv edit``, ``kv history`` and ``kv diff``, against Caveau and Vault."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

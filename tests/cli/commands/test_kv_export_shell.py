@@ -1,7 +1,5 @@
 """A shell can read the output of ``kv export`` without running a command."""
 
-from __future__ import annotations
-
 import subprocess
 
 

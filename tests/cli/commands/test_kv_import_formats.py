@@ -1,7 +1,5 @@
 """``kv import`` does not mistake other formats for a ``.env`` file, but still stores them as quoted values."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

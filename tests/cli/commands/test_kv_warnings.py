@@ -1,7 +1,5 @@
 """The warnings of ``kv put``, ``kv patch`` and ``kv import`` about changes that can break an application."""
 
-from __future__ import annotations
-
 import re
 import sys
 

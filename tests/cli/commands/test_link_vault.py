@@ -1,7 +1,5 @@
 """``link-vault`` creates a ``vault`` executable, and never replaces one."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """``caveau mfa``, and logins with the authenticators that it enrolls, against a real server."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

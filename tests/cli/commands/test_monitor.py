@@ -1,7 +1,5 @@
 """``monitor`` prints log lines as they arrive."""
 
-from __future__ import annotations
-
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
 from ..stub import StubResponse, serving

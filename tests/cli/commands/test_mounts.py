@@ -1,7 +1,5 @@
 """Output of ``secrets`` and ``auth`` that ``bao`` does not print."""
 
-from __future__ import annotations
-
 import pytest
 
 from ..conftest import Runner

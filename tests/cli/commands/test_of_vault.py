@@ -1,7 +1,5 @@
 """Commands that only a Vault server supports. The requests and responses are those of Vault 2.0.1."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

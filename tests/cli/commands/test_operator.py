@@ -1,7 +1,5 @@
 """The lifecycle of a server's keys, run by ``caveau`` and by ``bao``, each on a fresh real server."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

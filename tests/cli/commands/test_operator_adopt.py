@@ -1,7 +1,5 @@
 """``operator adopt``: keys, output and exit codes. The migrated data is tested in ``tests/server/offline/adoption``."""
 
-from __future__ import annotations
-
 import json
 import signal
 import tempfile

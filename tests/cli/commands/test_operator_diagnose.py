@@ -1,7 +1,5 @@
 """``operator diagnose`` and ``operator validate-config``: output and exit codes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

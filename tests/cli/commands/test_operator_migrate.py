@@ -2,8 +2,6 @@
 ``tests/server/offline/test_migrate.py``.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

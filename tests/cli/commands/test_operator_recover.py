@@ -1,7 +1,5 @@
 """``operator raft recover``: only the surviving node with the newest log may continue."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

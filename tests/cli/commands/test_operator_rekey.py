@@ -1,7 +1,5 @@
 """``operator rekey`` leaves its user with a key that works, whichever response is lost."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """``operator raft snapshot``: inspecting snapshot files offline, and saving and restoring them through a server."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import io

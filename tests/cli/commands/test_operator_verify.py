@@ -1,7 +1,5 @@
 """``operator verify``, and how the other commands report damage."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sqlite3

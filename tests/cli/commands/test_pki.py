@@ -1,7 +1,5 @@
 """``caveau pki`` compared with ``bao pki``, on the same mounts of a real server."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """``policy test`` includes the grants of a role's entity."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """``caveau ssh`` runs SSH with the credentials that the server has issued, and returns its exit code."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Output of ``version-history`` that ``vault`` does not print."""
 
-from __future__ import annotations
-
 from ..conftest import Runner
 from ..stub import StubResponse, serving
 

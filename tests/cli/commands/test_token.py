@@ -1,7 +1,5 @@
 """``caveau token`` with a real server."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

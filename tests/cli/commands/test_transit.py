@@ -1,7 +1,5 @@
 """``caveau transit`` and ``bao transit``, each against the same real server."""
 
-from __future__ import annotations
-
 import base64
 import shlex
 from pathlib import Path

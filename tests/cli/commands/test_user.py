@@ -1,7 +1,5 @@
 """``caveau user`` against a real server, including a complete household scenario that uses only the CLI."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

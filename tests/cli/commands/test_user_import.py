@@ -1,7 +1,5 @@
 """``caveau user import``."""
 
-from __future__ import annotations
-
 import bcrypt
 import pytest
 from caveau.tests.auth.test_imported_hashes import argon2id

@@ -1,7 +1,5 @@
 """The exit code of ``user revoke-sessions``."""
 
-from __future__ import annotations
-
 
 def test_revoking_sessions_succeeds_only_if_the_user_is_logged_out(api, cli):
     api.policy("desk", {"identity/entity/*": ["read", "update"]})

@@ -1,7 +1,5 @@
 """``caveau write`` asks for advice, which changes neither its standard output nor its exit code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

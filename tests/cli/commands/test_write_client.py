@@ -1,12 +1,11 @@
 """Each command that the single-file client lists works on a host that has only Python."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import importlib.util
 import subprocess
 import sys
+import tomllib
 import zipfile
 
 import pytest
@@ -16,6 +15,7 @@ from caveau.cli.tree import ROOT
 from caveau.storage.snapshots.archive import archive_chunks
 from caveau.storage.snapshots.entry_stream import entry_size
 from caveau.tests.cli.stub import StubResponse, serving
+from caveau.tests.kernel import declaration
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.tools import find
 
@@ -186,3 +186,14 @@ def test_a_server_is_verified_but_local_files_need_a_full_installation(client_fi
         assert "7 entries were checked" in verify().stdout
         for arguments in (["saved.snap"], ["-repair", "-snapshot=saved.snap"]):
             assert "needs a full installation" in verify(*arguments).stderr
+
+
+def test_exactly_the_files_of_the_client_are_held_at_its_python(client_file):
+    ruff = tomllib.loads((declaration.ROOT / "pyproject.toml").read_text())["tool"]["ruff"]
+    patterns = [pattern for pattern, version in ruff["per-file-target-version"].items() if version == "py311"]
+    files = {
+        file for pattern in patterns for each in declaration.expand(pattern) for file in declaration.ROOT.glob(each)
+    }
+    held = {f"caveau/{file.relative_to(declaration.ROOT)}" for file in files if file.suffix == ".py"}
+    with zipfile.ZipFile(client_file) as archive:
+        assert held == {name for name in archive.namelist() if name.startswith("caveau/") and name.endswith(".py")}

@@ -1,7 +1,5 @@
 """Requests over plain TCP, TLS and Unix sockets; redirects, retries, errors."""
 
-from __future__ import annotations
-
 import errno
 import ssl
 from pathlib import Path

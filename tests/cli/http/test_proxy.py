@@ -1,7 +1,5 @@
 """Requests through an HTTP proxy."""
 
-from __future__ import annotations
-
 import http.server
 import select
 import socket

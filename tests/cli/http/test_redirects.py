@@ -1,7 +1,5 @@
 """The redirects that the CLI follows with its token."""
 
-from __future__ import annotations
-
 import subprocess
 
 from caveau.tests.cli.stub import StubResponse, serving

@@ -1,7 +1,5 @@
 """The CLI and the agent behind a reverse proxy that requires a password or a header."""
 
-from __future__ import annotations
-
 import http.client
 import json
 

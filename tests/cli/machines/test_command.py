@@ -1,7 +1,5 @@
 """``caveau machine`` against a real server that has its own CA, and the client of a joined host."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 import json

@@ -1,7 +1,5 @@
 """Which certificate ``machine join`` accepts."""
 
-from __future__ import annotations
-
 import subprocess
 
 from caveau.tests.cli.machines import test_command as test_machine

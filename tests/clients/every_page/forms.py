@@ -1,7 +1,5 @@
 """Finds the forms of the web UI's pages. ``forms.txt`` lists them, so that each has its own test cases."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import NamedTuple

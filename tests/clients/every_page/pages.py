@@ -1,7 +1,5 @@
 """The fixture of each route of the web UI: a server with two objects of every kind, and their addresses."""
 
-from __future__ import annotations
-
 from caveau.tests.support.api import Api
 
 # A route that ends in a slash has a path. Each tuple has objects of one kind, and NAME stands for an ID.

@@ -1,7 +1,5 @@
 """Every form saves only its edits, creates without replacing, and shows the server's warnings and errors."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """An object is replaced while its page is open, a response is lost, or a dialog is closed during its request."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.clients.passkeys import scanned_code
 

@@ -1,7 +1,5 @@
 """The user leaves a page, a dialog or a namespace that has unsaved edits or a running action."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.waiting import until
 

@@ -1,7 +1,5 @@
 """A page belongs to one object, and says when it has failed to load a part of it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

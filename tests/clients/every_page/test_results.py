@@ -1,7 +1,5 @@
 """What the user has typed or been shown once is not lost, and what has changed or been revoked is not shown."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.waiting import until
 

@@ -1,7 +1,5 @@
 """After a form's write, the page is current. If the write needs an approval, its result still arrives."""
 
-from __future__ import annotations
-
 import json
 import re
 

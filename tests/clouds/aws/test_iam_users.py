@@ -1,7 +1,5 @@
 """Which IAM users and keys the AWS secrets engine creates and deletes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Where the server looks for its own AWS credentials. These tests send no network requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

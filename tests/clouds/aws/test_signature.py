@@ -1,7 +1,5 @@
 """Signatures, against the examples that AWS publishes (sig-v4-header-based-auth.html)."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.clouds.aws.signature import EMPTY_BODY_DIGEST, Credentials, sign_request
 

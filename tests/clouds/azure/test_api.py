@@ -1,7 +1,5 @@
 """Which identity is used for requests to Azure."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from urllib.parse import parse_qs, urlsplit

@@ -1,7 +1,5 @@
 """An Azure machine logs in only as itself."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.auth.amazon import ENVIRONMENT
 from caveau.tests.auth.loopback import only_loopback

@@ -1,7 +1,5 @@
 """Which credentials are used for requests to Google Cloud."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from urllib.parse import parse_qs

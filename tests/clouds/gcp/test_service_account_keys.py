@@ -1,7 +1,5 @@
 """Logins and revocations with the keys of Google's service accounts."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.auth.amazon import ENVIRONMENT
 from caveau.tests.auth.google import SERVER, WEB, google

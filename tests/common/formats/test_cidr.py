@@ -1,7 +1,5 @@
 """Address blocks that contain others."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.formats.cidr import address_in, within
 

@@ -1,7 +1,5 @@
 """Patterns with ``*``."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.formats.globs import matches
 

@@ -1,7 +1,5 @@
 """The Go template parser. The tests of the agent and of username and address templates cover the language."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Redirect URIs, compared with the URL parser that browsers use (WHATWG), as Node implements it."""
 
-from __future__ import annotations
-
 import json
 import random
 import subprocess

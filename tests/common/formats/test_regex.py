@@ -1,7 +1,5 @@
 """User-supplied regular expressions. ``tests/agent/test_template_values.py`` compares the results with Go's."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.formats.regex import Regex, RegexError
 

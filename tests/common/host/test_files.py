@@ -1,7 +1,5 @@
 """Files that hold keys and tokens."""
 
-from __future__ import annotations
-
 import errno
 import os
 from concurrent.futures import ThreadPoolExecutor

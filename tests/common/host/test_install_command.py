@@ -1,7 +1,5 @@
 """The error about a missing package gives the command for the kind of installation that is running."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

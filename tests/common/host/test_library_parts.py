@@ -1,7 +1,5 @@
 """A library release that lacks a feature that Caveau uses is rejected with a helpful message."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Installations without the packages of the extras."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Where the token of this server's pod may be sent."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.host.pod import may_send_pod_token
 

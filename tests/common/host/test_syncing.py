@@ -1,7 +1,5 @@
 """Syncing files on macOS."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """Log levels determine which records are emitted, and which of those reach the server's own log."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

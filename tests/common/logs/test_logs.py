@@ -1,7 +1,5 @@
 """Log lines and log files."""
 
-from __future__ import annotations
-
 import errno
 import json
 import logging

@@ -1,7 +1,5 @@
 """Logs in with every credential that a user or machine ever had, and tries to read."""
 
-from __future__ import annotations
-
 import time
 
 from caveau.framework.totp import Totp

@@ -1,7 +1,5 @@
 """An export or a copy gives everybody the same access and data as the source, or the command lists the difference."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

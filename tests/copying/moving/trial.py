@@ -1,7 +1,5 @@
 """Moves a generated server by export and by copy, changes it, moves it again, and compares what everybody can read."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack, closing
 

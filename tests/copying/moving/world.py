@@ -1,7 +1,5 @@
 """Builds a source server from a seed, and changes it. It uses only the HTTP API, so the server can also be Vault."""
 
-from __future__ import annotations
-
 import json
 import random
 import select

@@ -1,7 +1,5 @@
 """``caveau run -machine`` on a host that has only the single-file client."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """``caveau run`` passes secrets to a child process and detects when they change."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The variables that ``caveau run`` skips, and the exit code of a stopped job."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

@@ -1,7 +1,5 @@
 """A program behaves under ``caveau exec`` and ``caveau run`` as it does without them, except for restarts."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import resource

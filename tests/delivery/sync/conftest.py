@@ -1,7 +1,5 @@
 """A host that has joined a real server. Its commands run in the test's process."""
 
-from __future__ import annotations
-
 import io
 import json
 import signal

@@ -1,7 +1,5 @@
 """nginx with a delivered certificate, and curl, which keeps sending it requests."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """``sync add`` takes over files, and rejects projects that are invalid or that another user controls."""
 
-from __future__ import annotations
-
 import grp
 import os
 import pwd

@@ -1,7 +1,5 @@
 """A host gets a certificate as it gets a secret."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """What the other commands know about a host that syncs."""
 
-from __future__ import annotations
-
 import sys
 
 from caveau.cli.completion import completions

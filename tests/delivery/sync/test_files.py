@@ -1,7 +1,5 @@
 """Edits, rollbacks, encodings and quoting in delivered files, and where they may be written."""
 
-from __future__ import annotations
-
 import ctypes
 import itertools
 import json

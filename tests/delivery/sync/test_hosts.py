@@ -1,7 +1,5 @@
 """Projects next to stack managers, Quadlet and the files of containers."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``sync`` as a process that is killed or stopped."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

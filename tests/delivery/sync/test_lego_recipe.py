@@ -1,7 +1,5 @@
 """The manual's recipe for a public wildcard certificate, with lego and Pebble."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """What other users of a host can get from ``caveau sync``."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

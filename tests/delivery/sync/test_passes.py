@@ -1,7 +1,5 @@
 """What a pass delivers, and what it leaves alone."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

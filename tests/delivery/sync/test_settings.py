@@ -1,7 +1,5 @@
 """Which differences between a service and its container are due to deliveries. A wrong "yes" applies an edit."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.delivery.sync.compose import settings
 from caveau.delivery.sync.merge import digests_of

@@ -1,7 +1,5 @@
 """When ``caveau sync`` calls a project current, and which values it delivers."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

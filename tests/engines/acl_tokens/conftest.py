@@ -1,7 +1,5 @@
 """Fixtures for an in-process Caveau with the Consul or Nomad engine, and for the Consul or Nomad server behind it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator

@@ -1,7 +1,5 @@
 """Tests for migrating the data of Vault's Consul and Nomad engines."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

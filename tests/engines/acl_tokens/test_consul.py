@@ -1,7 +1,5 @@
 """Tests for leased Consul ACL tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """Tests for leased Nomad ACL tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from urllib.error import HTTPError

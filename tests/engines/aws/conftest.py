@@ -1,7 +1,5 @@
 """Fixtures for an in-process server with the engine at ``aws/``, and for a mock AWS as strict as the real one."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -5,8 +5,6 @@ keys or groups, and can simulate throttling (docs.aws.amazon.com/IAM/latest/APIR
 docs.aws.amazon.com/IAM/latest/UserGuide/troubleshoot.html#troubleshoot_general_eventual-consistency).
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterable, Mapping

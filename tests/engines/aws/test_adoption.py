@@ -1,7 +1,5 @@
 """Tests for migrating the data of Vault's AWS engine."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """``config/root``, ``config/rotate-root`` and ``roles``, as clients write and read them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

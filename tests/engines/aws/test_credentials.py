@@ -1,7 +1,5 @@
 """Tests for dynamic AWS credentials, against a strict mock that verifies signatures and policies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Kills Caveau while it creates IAM users. After a restart, it must delete the orphaned ones."""
 
-from __future__ import annotations
-
 import threading
 import urllib.request
 

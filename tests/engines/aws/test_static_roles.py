@@ -1,7 +1,5 @@
 """Tests for static roles, which rotate the access keys of existing IAM users. A user has at most two keys."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Fixtures for an in-process server with the Azure engine at ``azure/``, and for a local mock Azure."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator

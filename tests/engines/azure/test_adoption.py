@@ -1,7 +1,5 @@
 """Tests for migrating the data of Vault's Azure engine."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.clock import rfc3339
 from caveau.tests.auth.microsoft import CLIENT, TENANT

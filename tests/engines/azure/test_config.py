@@ -1,7 +1,5 @@
 """Tests for the Azure connection settings and root credential rotation."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.clouds import azure_hosts
 from caveau.common.clock import parse_rfc3339

@@ -1,7 +1,5 @@
 """Crashes the server at every step of its work in Azure, and checks that no orphaned objects remain."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

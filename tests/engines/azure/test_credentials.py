@@ -1,7 +1,5 @@
 """Tests for leased service principals, and for leased secrets of existing applications."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

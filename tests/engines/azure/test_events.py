@@ -1,7 +1,5 @@
 """Tests for the events that report changes and failures in Azure."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.auth.microsoft_graph import error

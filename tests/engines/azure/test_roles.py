@@ -1,7 +1,5 @@
 """Tests for roles: resolving Azure roles and groups, and persisted service principals."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for static roles, which rotate an application's secret on request or on schedule."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.auth.microsoft_graph import error

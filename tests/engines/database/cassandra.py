@@ -3,8 +3,6 @@
 It speaks version 4 of the CQL binary protocol. Each message has a 9-byte header that ends with its opcode and length.
 """
 
-from __future__ import annotations
-
 import re
 import socketserver
 import struct

@@ -1,7 +1,5 @@
 """Helpers for tests with client certificates: role settings, and TLS contexts for logging in."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 A subclass provides the fixtures ``settings`` (connection settings), ``server`` and ``create`` (creation statements).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

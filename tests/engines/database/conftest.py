@@ -1,7 +1,5 @@
 """Fixtures for an in-process server with the database engine at ``database/``, and for a real PostgreSQL."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import AsyncIterator

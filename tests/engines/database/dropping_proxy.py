@@ -7,8 +7,6 @@ async with DroppingProxy(settings, rb"ALTER ROLE") as proxy:
     await proxy.deliver()   # only now does the database receive the changes
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ The protocol is MS-TDS 7.4. A client sends a login and then SQL batches, and the
 the handshake is sent inside TDS packets, and afterwards all packets are sent inside TLS.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 import socketserver

@@ -1,7 +1,5 @@
 """Tests that users of a real database keep working after roles are migrated from Vault or OpenBao."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 

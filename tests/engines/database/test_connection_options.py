@@ -1,7 +1,5 @@
 """An option of a connection URL that restricts the connection is never ignored."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.database_engine import save_connection
 from caveau.tests.support.peers import REFUSING_ADDRESS

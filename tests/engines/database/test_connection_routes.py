@@ -1,7 +1,5 @@
 """Tests for database connections: only working settings are stored, and passwords are never returned."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

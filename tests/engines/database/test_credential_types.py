@@ -3,8 +3,6 @@
 Client certificates use a real PostgreSQL. RSA keys use a small fake, because no built-in database supports them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

@@ -1,7 +1,5 @@
 """Tests for dynamic credentials, against a real database."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Tests for database events, which notify subscribers who can read a secret that it has changed."""
 
-from __future__ import annotations
-
 import aiohttp
 import orjson
 import pytest

@@ -1,7 +1,5 @@
 """Kills Caveau while it rotates a password. After a restart, it must return the password that the database has."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

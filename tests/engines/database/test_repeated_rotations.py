@@ -1,7 +1,5 @@
 """A rotation that follows an interrupted one, whose recovery waits as it does after a failover."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.engines.database.account import DatabaseAccount
 from caveau.engines.database.servers import DatabaseFailed

@@ -1,7 +1,5 @@
 """Tests for scheduled root password rotation while the connection is in use."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for static roles. Whenever a server crashes, the password that the next one returns must work."""
 
-from __future__ import annotations
-
 import asyncio
 
 import asyncpg

@@ -1,7 +1,5 @@
 """Runs Vault's database tutorials in a shell, with the Caveau binary installed as ``vault``."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

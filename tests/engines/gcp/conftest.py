@@ -1,7 +1,5 @@
 """Fixtures for a server with the gcp engine, and for a mock Google Cloud."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

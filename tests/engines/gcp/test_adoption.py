@@ -1,7 +1,5 @@
 """Tests for migrating the data of Vault's gcp engine."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

@@ -1,7 +1,5 @@
 """Tests for the engine's configuration, including the requests of the Terraform provider."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tests that interrupted requests leave no orphaned objects in Google Cloud."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Tests for parsing resource names, and for adding role bindings to their IAM policies."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.clouds.gcp.config import GoogleConfig
 from caveau.common.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """Tests for rolesets, whose service account is replaced when the bindings change."""
 
-from __future__ import annotations
-
 import base64
 import json
 

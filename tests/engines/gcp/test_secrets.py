@@ -1,7 +1,5 @@
 """Access tokens and service account keys."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """Tests for static and impersonated accounts, which use existing service accounts."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.auth.google import WEB

@@ -1,7 +1,5 @@
 """Fixtures for an engine that is configured for a fake API server, with the documented RBAC permissions."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import AsyncIterator, Iterator
 

@@ -1,7 +1,5 @@
 """Tests for migrating the data of Vault's Kubernetes engine."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

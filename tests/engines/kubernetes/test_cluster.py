@@ -1,7 +1,5 @@
 """Tests against a real API server, with the permissions that docs/kubernetes-secrets.md grants to Caveau."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

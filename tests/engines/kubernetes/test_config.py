@@ -1,7 +1,5 @@
 """Tests for the connection to the API server, and for which token it uses."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

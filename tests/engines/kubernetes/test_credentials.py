@@ -1,7 +1,5 @@
 """Tests for service account tokens, and for the cleanup of the objects created for them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import jwt

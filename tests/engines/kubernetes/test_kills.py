@@ -1,7 +1,5 @@
 """Kills Caveau while it creates service accounts. After a restart, it must delete the orphaned ones."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
 

@@ -1,7 +1,5 @@
 """Tests for roles: client requests, validation, and what Terraform reads back."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

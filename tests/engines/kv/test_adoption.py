@@ -1,7 +1,5 @@
 """Tests that KV secrets are migrated from Vault and OpenBao with all data and metadata that clients can read."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

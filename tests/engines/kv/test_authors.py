@@ -1,7 +1,5 @@
 """Tests that a secret's metadata records who created and deleted each version."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import orjson

@@ -1,7 +1,5 @@
 """Tests for restoring secrets that were deleted with all their versions, within the retention period."""
 
-from __future__ import annotations
-
 import itertools
 from dataclasses import replace
 

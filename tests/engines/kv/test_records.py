@@ -1,7 +1,5 @@
 """Tests that stored secret records survive encoding and decoding."""
 
-from __future__ import annotations
-
 from caveau.engines.kv.records import Secret, make_version
 
 

@@ -1,7 +1,5 @@
 """Tests for reminder events about secrets with an ``expires`` date in their custom metadata."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 

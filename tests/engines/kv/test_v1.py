@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, UnsupportedOperation
 from caveau.engines.kv import KvV1, KvV2, factory

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.common.clock import rfc3339

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.common.clock import rfc3339
 from caveau.common.errors import InvalidRequest

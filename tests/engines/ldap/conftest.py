@@ -1,7 +1,5 @@
 """Fixtures for an in-process server with the engine at ``ldap/``, and for a subtree of a real directory per test."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 Needs root and the Debian packages samba, samba-ad-provision, samba-dsdb-modules and samba-vfs-modules.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -4,8 +4,6 @@ Run them with ``scripts/test -m long tests/engines/ldap``, because installing Sa
 ``test_static_roles.py`` has quick tests of the most important rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 

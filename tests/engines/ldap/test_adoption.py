@@ -1,7 +1,5 @@
 """Tests that accounts of a real directory keep working after a migration from Vault or OpenBao."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.clock import rfc3339
 from caveau.common.errors import InvalidRequest

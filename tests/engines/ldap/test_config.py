@@ -1,7 +1,5 @@
 """Tests for the connection to the directory, and for rotating the bind password."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Tests for dynamic accounts, against a real directory."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 

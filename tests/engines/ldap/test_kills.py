@@ -1,7 +1,5 @@
 """Kills Caveau while it changes the directory. After a restart, no orphaned accounts or lost passwords may remain."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

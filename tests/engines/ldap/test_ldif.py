@@ -1,7 +1,5 @@
 """Tests for LDIF templates as they are written for Vault."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

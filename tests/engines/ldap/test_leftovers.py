@@ -1,7 +1,5 @@
 """A revocation that the directory has not confirmed is listed as a problem."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

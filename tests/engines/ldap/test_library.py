@@ -1,7 +1,5 @@
 """Tests for checking service accounts of a real directory out and in."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for static roles, which rotate the passwords of accounts in a real directory."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

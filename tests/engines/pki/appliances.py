@@ -1,7 +1,5 @@
 """CSRs and CA certificates that deviate from DER or from RFC 5280, like those of printers and management boards."""
 
-from __future__ import annotations
-
 from caveau.engines.pki.authorities import spki
 from caveau.engines.pki.pem import encode
 from caveau.tests.support.rsa_keys import RSA

@@ -1,7 +1,5 @@
 """Fixtures for a mounted pki engine, and helpers for common requests."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.engines.pki import Pki
 from caveau.storage.transactions.prefix import PrefixView

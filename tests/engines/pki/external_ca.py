@@ -1,7 +1,5 @@
 """CAs outside of the server, which choose their own serial numbers and key identifiers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 

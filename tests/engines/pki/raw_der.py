@@ -1,7 +1,5 @@
 """Encodes DER by hand, to create malformed certificates and CSRs that no builder produces."""
 
-from __future__ import annotations
-
 from cryptography import x509
 from cryptography.hazmat import asn1
 

@@ -1,7 +1,5 @@
 """A client that checks certificates with CRLs and OCSP, and trusts only what the CA has signed."""
 
-from __future__ import annotations
-
 import base64
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """Tests that CAs keep issuing and revoking after a migration from Vault or OpenBao."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.engines.pki.external_ca import ExternalCa, pem
 from caveau.tests.engines.pki.vault_storage import ISSUER, VaultCa, certificate_entry, revocation_entry, serial

@@ -1,7 +1,5 @@
 """Tests for root and intermediate CAs, multiple issuers and keys, and imports."""
 
-from __future__ import annotations
-
 import plistlib
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network

@@ -1,7 +1,5 @@
 """Roles with CEL programs."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.pki.cel.schema import SCHEMA

@@ -1,7 +1,5 @@
 """Tests for conditional requests with ``If-Modified-Since``."""
 
-from __future__ import annotations
-
 from email.utils import formatdate
 
 import pytest

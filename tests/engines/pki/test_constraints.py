@@ -1,7 +1,5 @@
 """Tests that issuers enforce their name constraints."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

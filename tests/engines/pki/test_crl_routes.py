@@ -1,7 +1,5 @@
 """Tests for complete and delta CRLs, and for when they are rebuilt."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 

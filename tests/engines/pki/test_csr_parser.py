@@ -1,7 +1,5 @@
 """Tests that CSRs with every key type are parsed, and that tampering invalidates their signature."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.engines.pki import csr_parser

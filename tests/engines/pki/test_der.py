@@ -1,7 +1,5 @@
 """Tests for names, dates and large CRLs that the builders of ``cryptography`` cannot produce on their own."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """Tests for ``issue``, ``sign`` and ``sign-verbatim``."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ipaddress

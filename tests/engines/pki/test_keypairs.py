@@ -1,7 +1,5 @@
 """Keys of the type RSA-PSS, which the library loads as ordinary RSA keys."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 

@@ -1,7 +1,5 @@
 """Tests that CSRs and CA certificates that deviate from DER work, and that a role's rules still apply to them."""
 
-from __future__ import annotations
-
 import base64
 from contextlib import suppress
 

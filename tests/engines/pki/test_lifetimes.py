@@ -1,7 +1,5 @@
 """Tests for certificate lifetimes, as limited by the request, role, mount and issuer."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.clock import rfc3339
 from caveau.common.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """Checks every kind of certificate, CRL and OCSP response with pkilint and openssl."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import subprocess

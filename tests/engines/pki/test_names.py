@@ -1,7 +1,5 @@
 """Tests for which names certificates can have, and which of them a role allows."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 import pytest

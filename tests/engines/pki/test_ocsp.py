@@ -1,7 +1,5 @@
 """Tests for the OCSP responder."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for malformed certificates, CSRs and keys."""
 
-from __future__ import annotations
-
 import base64
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """``format=pkcs12_bundle``."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 
 import pytest

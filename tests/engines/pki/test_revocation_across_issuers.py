@@ -1,7 +1,5 @@
 """A revocation belongs to the name and the key of a CA, and not to one of its issuers."""
 
-from __future__ import annotations
-
 import pytest
 import requests
 from caveau.tests.engines.pki.conftest import certificate

@@ -4,8 +4,6 @@ The CAs share names, keys, key identifiers and serial numbers. The model knows o
 whether it was revoked. ``CAVEAU_PKI_EXAMPLES=2000`` tries more sequences.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import suppress

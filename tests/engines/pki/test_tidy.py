@@ -1,7 +1,5 @@
 """Tests for ``tidy``, auto-tidy and their status."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A CA and its certificates in the storage format of Vault and OpenBao."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fixtures for an in-process server with the rabbitmq engine, and for a real RabbitMQ."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """Tests for migrating the data of Vault's RabbitMQ engine."""
 
-from __future__ import annotations
-
 import asyncio
 
 from caveau.tests.server.harness import Server

@@ -1,7 +1,5 @@
 """Tests for the connection to RabbitMQ, and for how its password is handled."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, UnsupportedOperation
 

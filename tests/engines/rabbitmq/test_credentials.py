@@ -1,7 +1,5 @@
 """Tests for dynamic credentials, against a real RabbitMQ."""
 
-from __future__ import annotations
-
 import asyncio
 from urllib.parse import quote
 

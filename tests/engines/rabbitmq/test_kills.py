@@ -1,7 +1,5 @@
 """Kills Caveau while it creates many users. After a restart, no orphaned users may remain in RabbitMQ."""
 
-from __future__ import annotations
-
 import os
 import time
 

@@ -1,7 +1,5 @@
 """Tests for the role formats that clients send."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.rabbitmq import RabbitMq

@@ -1,7 +1,5 @@
 """Tests for root password rotation. The connection must keep working whichever step fails."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Fixtures for an ssh mount with an issuer, and public keys of users."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for migrating issuers, roles and one-time passwords from Vault and OpenBao."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

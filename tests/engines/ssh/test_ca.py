@@ -1,7 +1,5 @@
 """Tests for CA keys: generation, import and multiple issuers. Private keys are never returned."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.ssh import Ssh

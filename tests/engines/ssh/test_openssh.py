@@ -1,7 +1,5 @@
 """Tests that OpenSSH accepts valid certificates and rejects invalid ones."""
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os

@@ -1,7 +1,5 @@
 """Tests for one-time passwords, which are valid once, for one user on one host."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that certificates contain only what their role allows."""
 
-from __future__ import annotations
-
 import base64
 from hashlib import sha256
 

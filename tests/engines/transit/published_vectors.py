@@ -1,7 +1,5 @@
 """Reads published test vectors from the ``cryptography_vectors`` package."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Tests for migrating keys from Vault and OpenBao. OpenBao 2.7.2 produced the ciphertexts and the signature."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

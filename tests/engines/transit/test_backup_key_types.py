@@ -1,7 +1,5 @@
 """A backup is never restored as another type of key."""
 
-from __future__ import annotations
-
 from base64 import b64decode, b64encode
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests for key backups in Vault's format. tests/clients exchanges backups with a real server."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Tests that the fast path for simple batches gives the same results as the regular path."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Tests for ``keys/NAME/csr`` and ``keys/NAME/set-certificate``."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 

@@ -1,7 +1,5 @@
 """Tests for the ciphers, with published vectors and property-based inputs."""
 
-from __future__ import annotations
-
 import base64
 import re
 import secrets

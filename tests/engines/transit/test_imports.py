@@ -1,7 +1,5 @@
 """Tests for importing external keys, wrapped as a client would wrap them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

@@ -1,7 +1,5 @@
 """Tests for ``derive-key/``: both parties must derive the same key."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

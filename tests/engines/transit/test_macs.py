@@ -1,7 +1,5 @@
 """Tests for the ``hmac/`` and ``cmac/`` routes, and for verifying their MACs."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

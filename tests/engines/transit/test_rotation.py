@@ -1,7 +1,5 @@
 """Tests for automatic key rotation."""
 
-from __future__ import annotations
-
 import pytest
 
 _HOUR = 3600

@@ -1,7 +1,5 @@
 """Tests for the ``sign/`` and ``verify/`` routes."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

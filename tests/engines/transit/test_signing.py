@@ -1,7 +1,5 @@
 """Tests for the signature schemes, against published vectors and what other servers accept."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

@@ -1,7 +1,5 @@
 """Tests for creating keys implicitly on first encryption (upsert)."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 

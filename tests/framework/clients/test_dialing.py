@@ -1,7 +1,5 @@
 """Blocking clients reach a host whose first address drops packets. Raft's transport has such a test too."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests to other services."""
 
-from __future__ import annotations
-
 import asyncio
 import http.server
 import threading

@@ -1,7 +1,5 @@
 """A proxy variable with an ``https://`` URL."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

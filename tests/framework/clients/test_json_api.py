@@ -1,7 +1,5 @@
 """Requests to the JSON APIs of other services."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer

@@ -1,7 +1,5 @@
 """A connection string and the environment lead Caveau to the same session as ``psql``, or both fail to connect."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """libpq parameters in the connection URL: each one takes effect, is safely ignored, or is rejected."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -1,7 +1,5 @@
 """The resolver, on a system resolver that the test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """When a request that a service has temporarily rejected is retried."""
 
-from __future__ import annotations
-
 from email.utils import formatdate
 
 import pytest

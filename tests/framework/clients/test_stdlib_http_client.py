@@ -1,7 +1,5 @@
 """The HTTP client that the server uses in place of aiohttp's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import select

@@ -1,7 +1,5 @@
 """Long-running work yields to other tasks when its time slice is used up, and only then."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Base64 with line breaks, as written by the ``base64`` command or saved by an editor on Windows."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Cron schedules run at the same times as in Vault."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Message definitions, checked against bytes that are written by hand."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Lookups in the Public Suffix List."""
 
-from __future__ import annotations
-
 from caveau.framework.formats.public_suffixes import registrable_domain
 
 

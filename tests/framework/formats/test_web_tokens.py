@@ -1,7 +1,5 @@
 """Which JWTs are accepted, in the cases where PyJWT's defaults differ from Vault's."""
 
-from __future__ import annotations
-
 import hmac
 import string
 import subprocess

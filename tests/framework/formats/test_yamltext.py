@@ -1,7 +1,5 @@
 """YAML from clients is parsed safely, in bounded time and memory."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.agent.template import TemplateError
 from caveau.agent.template.serialization import parse_yaml

@@ -1,7 +1,5 @@
 """Merging the records of all nodes into one run."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab import table
 from caveau.lab.experiments.collecting import collect

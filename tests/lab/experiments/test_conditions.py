@@ -1,7 +1,5 @@
 """The effect of experiment statements on links, disks and nodes."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.experiments.conditions import Conditions
 from caveau.lab.experiments.language import parse_experiment

@@ -1,7 +1,5 @@
 """Parsing of the experiment language."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.experiments.conditions import Conditions
 from caveau.lab.experiments.experiment import Clients

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.outcomes import Outcome, summarize_runs
 

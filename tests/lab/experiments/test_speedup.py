@@ -1,7 +1,5 @@
 """The prediction for faster disks and links, against simulations that have them."""
 
-from __future__ import annotations
-
 import json
 import re
 from statistics import fmean

@@ -1,7 +1,5 @@
 """The report names what a client has waited for, on which node, and since which event."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

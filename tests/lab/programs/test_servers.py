@@ -1,7 +1,5 @@
 """Experiments on clusters of server processes: client behaviour and the detection of violations."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

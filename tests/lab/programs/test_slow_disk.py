@@ -1,7 +1,5 @@
 """Delaying the fsync calls of a process."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

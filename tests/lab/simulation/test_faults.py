@@ -1,7 +1,5 @@
 """The faults that only a simulation supports have their effect, and the checks notice bugs that are no variants."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -3,8 +3,6 @@
 ``CAVEAU_SIMULATIONS=1000 pytest tests/lab/simulation/test_random.py`` runs more of them.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

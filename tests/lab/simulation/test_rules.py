@@ -1,7 +1,5 @@
 """Each rule names a bug that is planted in the real code, at the step that is wrong and before any harm is needed."""
 
-from __future__ import annotations
-
 import inspect
 import random
 import re

@@ -1,7 +1,5 @@
 """The progress checks find nodes with deliberate bugs, and the search shrinks and explains what they find."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

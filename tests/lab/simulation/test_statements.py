@@ -1,7 +1,5 @@
 """Open-loop writers, membership changes, disk faults, dropped messages, forced timeouts and switches."""
 
-from __future__ import annotations
-
 import re
 from math import inf
 from pathlib import Path

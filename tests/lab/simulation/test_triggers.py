@@ -1,7 +1,5 @@
 """A trigger's statement takes effect at the exact step that the reference names."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.experiments.language import ExperimentErrors, parse_experiment
 

@@ -1,10 +1,9 @@
 """Each broken rule has a file that shows it, and the search finds it again."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import re
+from annotationlib import Format
 from pathlib import Path
 
 import pytest
@@ -40,7 +39,10 @@ def test_an_override_matches_the_function_that_it_replaces(rule):
                 original = getattr(override.__base__, name)
                 assert type(original) is type(member)
                 original = getattr(original, "fget", original)
-                assert inspect.signature(original) == inspect.signature(function)
+                assert (
+                    len({inspect.signature(each, annotation_format=Format.STRING) for each in (original, function)})
+                    == 1
+                )
                 replaced[original.__qualname__] = inspect.getfile(original)
     assert replaced
     if variant := VARIANTS.get(rule):

@@ -1,7 +1,5 @@
 """Experiments in simulated time."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The HTML timeline of a run, and the Raft rules that it shows."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

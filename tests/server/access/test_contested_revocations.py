@@ -1,7 +1,5 @@
 """Every way to take access away works against a caller who keeps using, renewing and multiplying it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from types import SimpleNamespace

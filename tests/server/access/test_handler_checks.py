@@ -1,7 +1,5 @@
 """A rule applies to a request that reaches its object through another path."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server

@@ -1,7 +1,5 @@
 """Helpers that apply declarative configuration to an in-process server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The user-visible behaviour of declarative configuration."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Detection of file copies that are still in progress."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Declarative configuration supports every kind of object, in all engines and auth methods."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The example in ``docs/examples/home/`` sets up a home server as documented."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import caveau

@@ -1,7 +1,5 @@
 """``apply`` detects a changed password, whichever name its fingerprint is stored under."""
 
-from __future__ import annotations
-
 from caveau.server.apply.plan import fingerprint_values
 
 from .applying import ApplyHarness

@@ -1,7 +1,5 @@
 """KV grants in declarative configuration."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.apply.exporter import Exporter
 from caveau.server.apply.permissions import check_files

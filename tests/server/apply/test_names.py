@@ -1,7 +1,5 @@
 """Names that other people have chosen stay names, in an export and in pruning."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A file that goes missing from a watched directory must not cause data loss."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Permission tests that are declared in the configuration files."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.apply.entry import ConfigFilesError
 from caveau.server.apply.permissions import check_files

@@ -1,7 +1,5 @@
 """Declared plugins are registered before their mounts are enabled, and are included in exports."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Fields that Vault returns in one format but accepts in another are converted before they are written."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Symbolic links are followed only if they stay inside the configuration directory."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

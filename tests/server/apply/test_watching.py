@@ -1,7 +1,5 @@
 """A server that watches a directory of declarative configuration."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Test harness for a server that watches a configuration directory."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fixtures for a server with an audit device whose entries tests can inspect."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Sequence

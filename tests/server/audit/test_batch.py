@@ -1,7 +1,5 @@
 """Bulk requests to Elasticsearch, and the handling of rejected documents. The responses are those of OpenSearch."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The audit broker manages devices, and lets no response through that has not been logged."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Entries are written in groups, by the device's thread."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

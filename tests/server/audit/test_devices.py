@@ -1,7 +1,5 @@
 """Socket, syslog and HTTP audit devices, each tested against a listening peer."""
 
-from __future__ import annotations
-
 import hashlib
 import http.server
 import json

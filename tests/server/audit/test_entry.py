@@ -1,7 +1,5 @@
 """The contents of audit entries, and which values are hashed."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import gc

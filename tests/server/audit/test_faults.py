@@ -1,7 +1,5 @@
 """A real server whose audit device fails under load logs every successful request, and no request hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

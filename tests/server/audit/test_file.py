@@ -1,7 +1,5 @@
 """The file device."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

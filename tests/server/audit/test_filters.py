@@ -1,7 +1,5 @@
 """Filter expressions and field exclusions of audit devices."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

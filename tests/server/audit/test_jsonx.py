@@ -1,7 +1,5 @@
 """Audit devices with the format ``jsonx``."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from xml.etree import ElementTree

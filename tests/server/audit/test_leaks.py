@@ -1,7 +1,5 @@
 """Secrets do not leak into the audit log or the server log through unusual code paths."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """For the same requests, the audit logs of Caveau and a real OpenBao have the same keys and hash the same values."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, closing

@@ -1,7 +1,5 @@
 """``sys/internal/audit``: who has read a secret, and the last requests."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

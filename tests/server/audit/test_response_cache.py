@@ -1,7 +1,5 @@
 """Repeated responses are hashed only once, within a limit on memory."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 import orjson

@@ -1,7 +1,5 @@
 """The routes that enable audit devices and use their salts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """What a whole server does while its clock is wrong, and afterwards."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.common.clock import FakeClock, parse_rfc3339

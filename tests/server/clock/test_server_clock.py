@@ -1,7 +1,5 @@
 """When the time is in doubt, and which time counts meanwhile."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import dataclass
 from unittest import mock

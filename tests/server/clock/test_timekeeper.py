@@ -1,7 +1,5 @@
 """When the stored record of the clock is not written, and what a standby does about its skew."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The lifetimes of tokens when the clock jumps."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

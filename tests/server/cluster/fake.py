@@ -1,7 +1,5 @@
 """An in-process cluster without Raft. All nodes share one log, and the test chooses the leader."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable

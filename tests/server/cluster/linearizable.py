@@ -5,8 +5,6 @@ for every object (Herlihy and Wing, 1990, theorem 1). The search is that of Wing
 visited states (Lowe, 2017).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

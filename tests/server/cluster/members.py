@@ -1,7 +1,5 @@
 """In-process cluster nodes with TLS and real files. Each has only a store, a seal and the membership code."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time

@@ -1,7 +1,5 @@
 """Server processes that share a PostgreSQL database, with the smallest configuration that works."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

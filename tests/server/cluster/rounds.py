@@ -10,8 +10,6 @@ Each round injects one fault, lets the cluster recover, and verifies every secre
 permission to create network namespaces, and are skipped without it.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

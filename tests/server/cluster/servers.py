@@ -1,7 +1,5 @@
 """A cluster of server processes, driven through the Vault HTTP API."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

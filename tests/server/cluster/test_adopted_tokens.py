@@ -1,7 +1,5 @@
 """Migrated tokens work on standby nodes."""
 
-from __future__ import annotations
-
 from caveau.tests.server.offline.adoption.old_tokens import accessor, batch, signed, token
 from caveau.tests.support.adopting import adopt
 

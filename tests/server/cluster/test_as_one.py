@@ -1,7 +1,5 @@
 """A cluster responds like a single server, whichever node gets the request and however leadership moves."""
 
-from __future__ import annotations
-
 import itertools
 import random
 

@@ -1,7 +1,5 @@
 """Which members autopilot promotes and removes, tested with a fake Raft engine."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.common.clock import FakeClock

@@ -1,7 +1,5 @@
 """Nodes that join, change leadership, leave, and renew their certificates under load."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The metrics of a commit."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from caveau.framework.metrics import Metrics

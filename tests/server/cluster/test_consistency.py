@@ -1,7 +1,5 @@
 """The query for the read index, which the requests on a standby share."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 

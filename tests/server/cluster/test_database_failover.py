@@ -1,7 +1,5 @@
 """Fails over a real PostgreSQL primary to its synchronous replica, while clients read and write on three servers."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import shutil

@@ -1,7 +1,5 @@
 """A member is one disk: another disk with its node ID neither votes nor receives entries."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

@@ -1,7 +1,5 @@
 """Server processes with full or corrupted disks."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

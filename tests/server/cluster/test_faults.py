@@ -1,7 +1,5 @@
 """Three server processes on each store, whose leader fails. No server may accept what its successor has revoked."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 

@@ -1,7 +1,5 @@
 """Servers on a third-party ``ExclusiveStore``: the one that waits for the lock reports its status and redirects."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.server.cluster.postgresql_servers import Servers, api_address
 from caveau.tests.server.running import ServerProcess

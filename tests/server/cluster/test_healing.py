@@ -1,7 +1,5 @@
 """Servers whose damaged files are repaired by their peers. ``tests/corruption`` damages those of real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """How a node looks for a cluster to join."""
 
-from __future__ import annotations
-
 import base64
 import logging
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A write is executed even without its client, unless it waited for a node while the cluster continued."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Which nodes may serve reads without checking that their data is current."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 from dataclasses import replace

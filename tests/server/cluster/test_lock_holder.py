@@ -1,7 +1,5 @@
 """A standalone server on PostgreSQL that has lost its connection, and with it the lock."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

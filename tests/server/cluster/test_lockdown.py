@@ -1,7 +1,5 @@
 """After a lockdown, neither the old shares nor the old CA gives access to a Raft cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing, suppress
 

@@ -1,7 +1,5 @@
 """The address that a node advertises to the others."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.cluster.cluster import Cluster
 from caveau.server.config import ListenerConfig, ServerConfig

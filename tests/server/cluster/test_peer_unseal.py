@@ -1,7 +1,5 @@
 """Unsealed members give the root key to a restarted member, and to no other node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Recovery with ``peers.json``, which is applied once at startup and rejected entirely if it is invalid."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

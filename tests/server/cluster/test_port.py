@@ -1,7 +1,5 @@
 """The cluster port can be paused and resumed at any time without losing a connection."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import resource

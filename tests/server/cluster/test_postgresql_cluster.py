@@ -1,7 +1,5 @@
 """Server processes that form a cluster on PostgreSQL. ``test_faults.py`` has the tests that run on Raft too."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

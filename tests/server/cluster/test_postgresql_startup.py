@@ -1,7 +1,5 @@
 """A database outage that begins after a server has connected, but before it has started, does not stop the server."""
 
-from __future__ import annotations
-
 import signal
 import sys
 

@@ -1,7 +1,5 @@
 """Rekeying during a leadership change."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 import pytest

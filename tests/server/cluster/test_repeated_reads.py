@@ -1,7 +1,5 @@
 """Repeated reads on the nodes of a cluster."""
 
-from __future__ import annotations
-
 import pytest
 
 pytestmark = pytest.mark.simulated

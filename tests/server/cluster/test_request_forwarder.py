@@ -1,7 +1,5 @@
 """Request forwarding: client identity, peer authentication and broken connections."""
 
-from __future__ import annotations
-
 import asyncio
 
 import orjson

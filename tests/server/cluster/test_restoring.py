@@ -1,7 +1,5 @@
 """A snapshot restored on the leader is replicated to all nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

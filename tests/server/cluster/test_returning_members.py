@@ -1,7 +1,5 @@
 """Members that return without their data, at another address, or over new connections."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import count
 

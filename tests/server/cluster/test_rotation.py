@@ -1,7 +1,5 @@
 """Rotation of the cluster CA while the cluster is serving, and while nodes are down."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A few rounds of ``rounds.py``, with a different seed every day."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Members that have joined with a token, and wait for a key holder."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

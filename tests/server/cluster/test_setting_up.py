@@ -1,7 +1,5 @@
 """A node does not miss cluster events that occur while it is unsealing or becoming active."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from types import SimpleNamespace

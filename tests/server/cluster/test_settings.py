@@ -1,7 +1,5 @@
 """Parsing and validation of the ``storage "raft"`` block."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import orjson

@@ -1,7 +1,5 @@
 """A standby streams a snapshot restore to the active node, whatever its size."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.server.cluster.fake import cluster

@@ -1,7 +1,5 @@
 """A standby serves reads, forwards all other requests, and applies what the active node wrote."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from types import SimpleNamespace

@@ -4,8 +4,6 @@ Every route that a standby serves itself is requested on both nodes: on an empty
 each kind, and after deleting those objects. The objects are those in ``everything.yaml``, plus a few more.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 import re

@@ -1,7 +1,5 @@
 """For every directive, its example is accepted and a value of the wrong type is rejected."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any
 

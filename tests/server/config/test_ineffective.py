@@ -1,7 +1,5 @@
 """No directive is parsed and then silently ignored."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import fields
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Loading of configuration files and directories, merging, environment overrides, and validation of the result."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """``Setting``, a server setting that is loaded from storage."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.config.settings import Setting
 from caveau.storage.inmem import InmemStore

@@ -1,7 +1,5 @@
 """Address templates. go-sockaddr 1.0.7 gave the same results on a machine with these interfaces."""
 
-from __future__ import annotations
-
 from ipaddress import ip_interface
 
 import pytest

@@ -1,7 +1,5 @@
 """Parsing of the usual spellings of configuration values."""
 
-from __future__ import annotations
-
 from ipaddress import ip_network
 
 import pytest

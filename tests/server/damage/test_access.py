@@ -1,7 +1,5 @@
 """Reporting and repairing damage gives no caller, and no old key share, more access than before."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

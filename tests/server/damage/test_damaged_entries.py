@@ -1,7 +1,5 @@
 """A damaged entry grants nothing, breaks nothing else, and can be replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Damage in the SQLite file that encryption does not reveal, and snapshots of damaged or full disks."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sqlite3

@@ -1,7 +1,5 @@
 """Repairs that ``sys/storage/repair`` cannot carry out."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

@@ -1,7 +1,5 @@
 """The scrub reports the files outside the storage without which the server would not start again."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """Events are delivered to authorized subscribers, over a WebSocket or as newline-delimited JSON."""
 
-from __future__ import annotations
-
 import asyncio
 
 import aiohttp

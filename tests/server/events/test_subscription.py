@@ -1,7 +1,5 @@
 """A subscription authorizes each event before it applies its filter, and again when it sends the event."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A request with an invalid token counts as anonymous."""
 
-from __future__ import annotations
-
 import sys
 
 import requests

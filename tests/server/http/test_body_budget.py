@@ -1,7 +1,5 @@
 """Allocation of memory to request bodies. The sizes are tiny; think of each byte as a megabyte."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

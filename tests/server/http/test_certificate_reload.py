@@ -1,7 +1,5 @@
 """``tls_auto_reload`` of a listener."""
 
-from __future__ import annotations
-
 import ssl
 
 import pytest

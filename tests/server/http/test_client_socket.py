@@ -1,7 +1,5 @@
 """The client connection below the HTTP layer."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """HTTP connections: pipelining, ``Expect: 100-continue``, and clients that are slow or disconnect early."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -1,7 +1,5 @@
 """The client's address and certificate behind proxies."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 import ssl

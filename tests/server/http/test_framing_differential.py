@@ -7,8 +7,6 @@ reject more than h11, because a rejection closes the connection.
 ``CAVEAU_FRAMING_STREAMS=100000`` runs longer, and ``CAVEAU_FRAMING_SEED`` selects other input.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The cache of request heads gives the same results as the parser."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

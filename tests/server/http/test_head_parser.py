@@ -1,7 +1,5 @@
 """Repeated headers and raw UTF-8 in the request line, which Vault accepts."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.http.connection import Server
 from caveau.server.http.parsing import BadHttp, RequestParser

@@ -1,7 +1,5 @@
 """Listener directives for limits, restrictions, response headers and request logging, tested over real connections."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

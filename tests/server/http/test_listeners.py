@@ -1,7 +1,5 @@
 """Listeners on real sockets: addresses, TLS, reload, unix sockets, limits, stopping."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

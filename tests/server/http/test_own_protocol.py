@@ -1,7 +1,5 @@
 """Engines that implement their own protocol, with raw bodies, custom error responses and HEAD."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.framework import Engine, NoParams, Request, Response, head, read, update

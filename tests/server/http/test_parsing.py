@@ -1,7 +1,5 @@
 """Parsing of raw HTTP requests: which are accepted and how they are read, and which are rejected (RFC 9112)."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import logging

@@ -1,7 +1,5 @@
 """Load balancers that pass on the client's address with the PROXY protocol."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -1,7 +1,5 @@
 """Large responses share the memory budget of request bodies."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.server.http import system_memory as machine
 

@@ -1,7 +1,5 @@
 """Unusual TLS settings of a listener."""
 
-from __future__ import annotations
-
 import ssl
 from functools import partial
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Userpass users with entities, for the tests of sessions, invitations and offboarding."""
 
-from __future__ import annotations
-
 import bcrypt
 
 PASSWORD = "a password"

@@ -1,7 +1,5 @@
 """A server with two auth mounts, whose accessors the tests use in aliases."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any
 

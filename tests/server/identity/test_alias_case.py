@@ -1,7 +1,5 @@
 """Aliases whose names differ only in case."""
 
-from __future__ import annotations
-
 import json
 
 import jwt

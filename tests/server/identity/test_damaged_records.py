@@ -1,7 +1,5 @@
 """A revocation goes ahead despite damaged records, and reports what it could not do."""
 
-from __future__ import annotations
-
 import json
 from contextlib import asynccontextmanager
 from functools import partial

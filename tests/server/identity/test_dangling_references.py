@@ -1,7 +1,5 @@
 """References to records that no longer exist. An older node in the cluster, or a repair, can leave them behind."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

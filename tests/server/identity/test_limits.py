@@ -1,7 +1,5 @@
 """Invalid requests to the identity routes, and users with unusual logins or many leases."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.server.identity.store import store

@@ -1,7 +1,5 @@
 """Logins resolve to an entity, and tokens inherit the policies of their entity."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from types import SimpleNamespace

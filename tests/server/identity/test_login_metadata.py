@@ -1,7 +1,5 @@
 """Templates use the alias metadata of a token's own login, although several hosts share the alias."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 

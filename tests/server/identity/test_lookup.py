@@ -1,7 +1,5 @@
 """Looking up an entity or a group."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 

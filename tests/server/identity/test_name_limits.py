@@ -1,7 +1,5 @@
 """The length of the names of entities, groups, aliases and webhooks."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.server.identity import base

@@ -1,7 +1,5 @@
 """Each namespace has its own identities, whose policy paths are relative to that namespace."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The policy with which users manage their own account follows their auth mount."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 from caveau.tests.server.harness import Server

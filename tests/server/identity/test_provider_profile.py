@@ -1,7 +1,5 @@
 """A mount can give its new users their name and address from the provider, but never those of another user."""
 
-from __future__ import annotations
-
 import jwt
 import pytest
 from caveau.tests.server.identity.store.test_suspended_groups import KEY

@@ -1,7 +1,5 @@
 """Storage keys are named in the user's terms."""
 
-from __future__ import annotations
-
 from caveau.server.mounts.entry_names import EntryNames
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server

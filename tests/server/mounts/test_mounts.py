@@ -1,7 +1,5 @@
 """How the server finds the mount for a path."""
 
-from __future__ import annotations
-
 from caveau.server.mounts.mounts import Mount, MountEntry, Router
 
 

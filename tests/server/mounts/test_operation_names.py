@@ -1,7 +1,5 @@
 """Operations have the names that Vault 2.0.1 gives them in its OpenAPI document."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.framework.help.openapi import document, paths
 from caveau.framework.help.operation_names import shape_of

@@ -1,7 +1,5 @@
 """Which files of a node may be started as plugins."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

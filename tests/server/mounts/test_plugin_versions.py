@@ -1,7 +1,5 @@
 """Validation, normalization and ordering of plugin versions."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.server.mounts.catalog import normalize_version, version_sort_key

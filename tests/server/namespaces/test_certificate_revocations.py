@@ -1,7 +1,5 @@
 """A revoked certificate cannot log in, whatever happens to its issuer or its mount, and in whichever namespace."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The administrator of a namespace does not reach another one through a lease id or a crafted name."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -6,8 +6,6 @@ a child. All names and values contain a marker for their namespace, so that leak
 ``CAVEAU_GATE_REQUESTS`` sets the number of requests, and ``CAVEAU_SEED`` the random seed.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import re

@@ -1,7 +1,5 @@
 """Intents keep an external system and the store eventually consistent, no matter at which step the server crashes."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Annotated, Any
 

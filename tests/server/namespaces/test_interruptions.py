@@ -1,7 +1,5 @@
 """Namespaces, mounts and intents whose work is interrupted by a restart, by damage or by another request."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The retained data of a migrated mount is put to use as soon as an engine for it is available."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import UnsupportedPath
 from caveau.server.mounts import plugins

@@ -1,7 +1,5 @@
 """How the data of a mount stays reachable after its entry is lost."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

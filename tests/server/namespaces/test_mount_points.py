@@ -1,7 +1,5 @@
 """Mounts and namespaces never overlap, and checking that costs the same however many exist."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import create_autospec
 

@@ -1,7 +1,5 @@
 """The services that a namespace gives to its engines and to the server."""
 
-from __future__ import annotations
-
 import ssl
 from unittest.mock import patch
 

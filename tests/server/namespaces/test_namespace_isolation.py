@@ -6,8 +6,6 @@ namespace or to an ancestor. Tokens are revoked and renewed only from their own 
 end, each namespace's storage holds only its own data. ``CAVEAU_STEPS`` sets the length of each of the two walks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

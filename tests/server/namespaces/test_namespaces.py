@@ -1,7 +1,5 @@
 """Namespaces: request routing, which tokens have access, and deletion."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Mounts of external plugins: which version they run, and what happens if the binary is missing."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

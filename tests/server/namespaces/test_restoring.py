@@ -1,7 +1,5 @@
 """Disabled mounts can be restored with their data during the configured retention period."""
 
-from __future__ import annotations
-
 import asyncio
 
 import orjson

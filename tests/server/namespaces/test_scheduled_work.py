@@ -1,7 +1,5 @@
 """Engines are called when their scheduled work is due. These tests use the rotation of transit keys."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

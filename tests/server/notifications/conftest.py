@@ -1,7 +1,5 @@
 """Real services that receive notifications."""
 
-from __future__ import annotations
-
 import email
 import email.policy
 import json

@@ -1,7 +1,5 @@
 """A server process with real faults, which reports them to ntfy and by e-mail."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

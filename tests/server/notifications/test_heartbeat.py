@@ -1,7 +1,5 @@
 """Redirects of the heartbeat URL."""
 
-from __future__ import annotations
-
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer

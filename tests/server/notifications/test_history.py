@@ -1,7 +1,5 @@
 """When messages are sent, over days of simulated time."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.framework.problem_kinds import KINDS
 from caveau.server.notifications.history import EXITED, SEALED, History

@@ -1,7 +1,5 @@
 """What the owner receives from a server in this process, through Apprise and SMTP."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

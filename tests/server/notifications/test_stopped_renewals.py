@@ -1,7 +1,5 @@
 """The owner hears once that real Caddy has stopped renewing its certificate."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

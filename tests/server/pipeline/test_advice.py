@@ -1,7 +1,5 @@
 """A warning turns a 204 into a 200 only for a client that asks for advice."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.auth.microsoft import CLIENT, TENANT, azure

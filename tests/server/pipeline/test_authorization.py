@@ -1,7 +1,5 @@
 """Authentication and authorization of a request, and what is passed to the audit log."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

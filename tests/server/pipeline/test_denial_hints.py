@@ -1,7 +1,5 @@
 """A denial names the missing rule if the caller is allowed to read their own policies."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 

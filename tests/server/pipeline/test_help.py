@@ -1,7 +1,5 @@
 """Help for a mount or a path."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import UnsupportedPath
 from caveau.framework.toolkit.hosted import HostedEngine

@@ -1,7 +1,5 @@
 """Uploads and streams are authorized again, so that they do not outlive their caller's access."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

@@ -1,7 +1,5 @@
 """Which of the caller's credentials an engine receives, and which routes may return ``auth``."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import pytest

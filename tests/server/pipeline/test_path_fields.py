@@ -1,7 +1,5 @@
 """A body field can supply the optional last part of a path, and the request is then authorized for the full path."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

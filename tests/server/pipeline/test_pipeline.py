@@ -1,7 +1,5 @@
 """The request pipeline (authentication, routing, ACL check, engine, commit), including concurrent requests."""
 
-from __future__ import annotations
-
 import asyncio
 
 import orjson

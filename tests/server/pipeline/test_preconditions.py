@@ -1,7 +1,5 @@
 """``If-None-Match: *`` creates an object, and never replaces one."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

@@ -1,7 +1,5 @@
 """Counting the uses of a token that has a use limit."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """What is committed with a request, and what happens around the commit."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The check that decides whether a large body is read, and the response to a request whose body was not."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied, Unavailable, UnsupportedPath
 from caveau.server.access.requests.request import LogicalRequest

@@ -1,7 +1,5 @@
 """Every background job reports to the list of problems."""
 
-from __future__ import annotations
-
 import re
 
 from caveau.framework.problem_kinds import KINDS

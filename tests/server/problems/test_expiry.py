@@ -1,7 +1,5 @@
 """Secrets and issued certificates that are about to expire are problems of the server."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import orjson

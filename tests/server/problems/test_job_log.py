@@ -1,7 +1,5 @@
 """How a failed job is logged."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.waiting import until

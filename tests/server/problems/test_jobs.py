@@ -3,8 +3,6 @@
 Jobs that need a cluster, a plugin or another service are tested in the same way next to their other tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from types import SimpleNamespace

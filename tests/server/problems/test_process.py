@@ -1,7 +1,5 @@
 """The problems of a server process, as ``caveau status`` and the metrics show them."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """A server that has run out of file descriptors works again once they are free."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

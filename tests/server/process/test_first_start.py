@@ -1,7 +1,5 @@
 """A new server initializes itself from its configuration once, and resumes if it was interrupted."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import itertools

@@ -1,7 +1,5 @@
 """A running server frees what it has cached for idle clients, but keeps what is expensive to rebuild."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """Unused features cost a server no start-up time or memory."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

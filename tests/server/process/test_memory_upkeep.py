@@ -1,7 +1,5 @@
 """A server keeps its keys out of swap, and returns free memory to the system."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess

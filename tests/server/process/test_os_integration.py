@@ -1,7 +1,5 @@
 """The server starts on systems that report less about a process than a current Linux does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from caveau.server.process.os_integration import set_process_title

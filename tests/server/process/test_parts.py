@@ -1,7 +1,5 @@
 """A configuration passes validation only if a server can be built from it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The real ``caveau server`` command: startup, serving, reload, shutdown, and error messages."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """The server labels its own pod with its state, through a Kubernetes API server."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

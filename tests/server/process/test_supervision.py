@@ -1,7 +1,5 @@
 """A server exits if a part has failed that cannot recover."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Auto-unseal is retried until it succeeds."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fixtures for a seal on an in-memory store. The rest of the server is replaced by hooks that record their calls."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 It uses nothing that release 0.8.0 lacks, and prints its findings if it is run as a script.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

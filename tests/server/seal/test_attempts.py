@@ -1,7 +1,5 @@
 """The life cycle of attempts to rekey and to generate a root token: nonces, cancellation and progress."""
 
-from __future__ import annotations
-
 from uuid import UUID
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs the same seal lifecycle against OpenBao (over HTTP) and Caveau, and expects the same responses and errors."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

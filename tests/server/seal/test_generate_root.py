@@ -1,7 +1,5 @@
 """Share holders can generate a root token, which only the requester can decode."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.server.seal.generate_root import OTP_LENGTH, decode_token, encode_token, to_openbao_format

@@ -1,7 +1,5 @@
 """Initialization returns the keys once, is atomic, and leaves a Shamir server sealed."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Seal migration from one seal to another, which keeps the existing key shares valid."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, StoreError
 from caveau.server.seal.root_key import STORED_ROOT

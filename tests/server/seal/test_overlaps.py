@@ -1,7 +1,5 @@
 """Seal operations that overlap with each other, with sealing, or with the periodic maintenance."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """PGP-encrypted shares and root tokens, and the backup of encrypted shares."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """PGP keys with many user IDs."""
 
-from __future__ import annotations
-
 import base64
 
 from pysequoia import Tsk

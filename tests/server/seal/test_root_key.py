@@ -1,7 +1,5 @@
 """The stored root key: which seal holds it, what replaces it, and the health of the seals."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

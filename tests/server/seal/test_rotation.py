@@ -1,7 +1,5 @@
 """The barrier key is rotated on request, by encryption count and by age. The count survives a restart."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, Sealed
 from caveau.server.seal.rotation import configure_rotation, key_status, maintain, rotate, rotation_config

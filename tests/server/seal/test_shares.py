@@ -1,7 +1,5 @@
 """Key shares: validation of share count and threshold, encodings, and collecting a threshold of shares."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.server.seal.shares import (

@@ -1,7 +1,5 @@
 """What the seal reports when its storage is unreachable or may be damaged."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, StorageDamaged, StoreError, StoreUnreachable
 from caveau.storage.encryption.barrier import WrongRootKey

@@ -1,7 +1,5 @@
 """Valid shares unseal the server and invalid ones do not. Any failure during unsealing leaves it sealed."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import itertools

@@ -1,7 +1,5 @@
 """A fake S3 bucket that keeps objects in memory and, like S3, accepts only correctly signed requests."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

@@ -1,7 +1,5 @@
 """Helpers for saving and restoring snapshots of servers with on-disk storage."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import tarfile

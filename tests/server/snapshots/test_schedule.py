@@ -1,7 +1,5 @@
 """Automated snapshots to a directory or an S3 bucket, and their status and metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

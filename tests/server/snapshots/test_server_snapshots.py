@@ -1,7 +1,5 @@
 """Saving and restoring the whole store, on every kind of store that can be copied."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """Listing and restoring the snapshots that schedules have stored."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The public address, and the URLs that follow it."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.harness import Server

@@ -1,7 +1,5 @@
 """The ``sys/capabilities`` endpoints report what a token is allowed to do."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 

@@ -1,7 +1,5 @@
 """``sys/internal/counters`` and ``sys/internal/inspect``."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import NotFound, PermissionDenied, UnsupportedPath
 from caveau.server.sys import counters

@@ -1,7 +1,5 @@
 """``sys/internal/acl/explain``."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 

@@ -1,7 +1,5 @@
 """Endpoints that Vault clients query for features that Caveau either lacks or always enables."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import NotFound, UnsupportedPath
 

@@ -1,7 +1,5 @@
 """Host information, version history, and the sanitized configuration."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import orjson

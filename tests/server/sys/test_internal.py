@@ -1,7 +1,5 @@
 """Internal endpoints for UIs and code generators: the mounts visible to a caller, and the OpenAPI document."""
 
-from __future__ import annotations
-
 import re
 
 import orjson

@@ -1,7 +1,5 @@
 """Requests that the privileged handlers of ``sys/`` reject."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """Log levels (``sys/loggers``) and log streaming (``sys/monitor``)."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

@@ -1,7 +1,5 @@
 """The telemetry that the server reports at ``sys/metrics``."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import orjson

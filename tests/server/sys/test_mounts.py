@@ -1,7 +1,5 @@
 """Mounting, tuning, remounting and unmounting, which must leave no data behind."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

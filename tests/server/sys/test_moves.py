@@ -1,7 +1,5 @@
 """Moving and copying secrets and folders, with their history."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

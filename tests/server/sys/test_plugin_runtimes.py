@@ -1,7 +1,5 @@
 """Container runtimes for plugins are not supported, so registering one is rejected."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, UnsupportedPath
 

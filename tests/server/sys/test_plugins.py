@@ -1,7 +1,5 @@
 """The plugin catalog, and plugin reloads."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from importlib.metadata import EntryPoint

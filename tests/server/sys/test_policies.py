@@ -1,7 +1,5 @@
 """ACL and password policies through the API."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 

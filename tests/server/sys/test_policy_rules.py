@@ -1,7 +1,5 @@
 """The server describes the rules of a policy, and warns about each one that cannot match any request."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """``sys/pprof``: profiles contain code locations and never data."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 

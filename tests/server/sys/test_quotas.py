@@ -1,7 +1,5 @@
 """``sys/quotas``: validation of settings, and the format of reads."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """The Raft endpoints of ``sys/``, on a single-node cluster and on a server without Raft storage."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import asynccontextmanager

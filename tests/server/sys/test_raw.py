@@ -1,7 +1,5 @@
 """``sys/raw``: when it is available, what it returns, and which keys it protects."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 

@@ -1,7 +1,5 @@
 """``redact_addresses`` also applies to the address that the UI reads."""
 
-from __future__ import annotations
-
 import requests
 from caveau.tests.support.peers import caveau_server, free_port
 

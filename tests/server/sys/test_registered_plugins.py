@@ -1,7 +1,5 @@
 """Registering, listing, pinning and removing external plugins in the catalog. These tests start no plugin."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, UnsupportedPath
 from caveau.tests.server.harness import Server

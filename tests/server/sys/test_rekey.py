@@ -1,7 +1,5 @@
 """Rekeying the recovery key through the API, on a server with auto-unseal."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.clock import FakeClock
 from caveau.common.errors import InvalidRequest, PermissionDenied

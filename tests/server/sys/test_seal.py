@@ -1,7 +1,5 @@
 """The ``sys/`` routes for the seal and its keys."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import (
     InvalidRequest,

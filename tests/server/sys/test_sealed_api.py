@@ -1,7 +1,5 @@
 """What key share holders can do without a token, and how ``enable_unauthenticated_access`` allows it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """``sys/search`` finds secrets by name and metadata, limited to what the caller may see."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The record of one-time links: senders see and revoke their own, and the status is true for both sides."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

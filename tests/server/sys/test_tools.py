@@ -1,7 +1,5 @@
 """Hashes and random bytes."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

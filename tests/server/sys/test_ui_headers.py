@@ -1,7 +1,5 @@
 """``sys/config/ui/headers``: configuring the headers of responses under /ui/."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 

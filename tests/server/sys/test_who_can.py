@@ -1,7 +1,5 @@
 """``sys/internal/acl/who-can`` reports who can access a secret, however they get their policies."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 

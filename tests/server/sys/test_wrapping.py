@@ -1,7 +1,5 @@
 """Response wrapping: anyone who holds the wrapping token can unwrap it once, until it expires."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

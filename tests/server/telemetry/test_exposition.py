@@ -1,7 +1,5 @@
 """The JSON and Prometheus formats of ``sys/metrics``, and how the configuration affects them."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.framework.metrics import Metrics, value
 from caveau.server.config.model import TelemetryConfig

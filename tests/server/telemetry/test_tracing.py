@@ -1,7 +1,5 @@
 """Tracing: which spans a request creates, and that they contain no secrets."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer

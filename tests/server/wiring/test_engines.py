@@ -1,7 +1,5 @@
 """Which ``sys/`` routes are available outside the root namespace."""
 
-from __future__ import annotations
-
 import re
 import runpy
 from collections import Counter

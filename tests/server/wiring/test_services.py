@@ -1,7 +1,6 @@
 """Handlers that are planted in route groups outside the kernel cannot use what their group was not given."""
 
-from __future__ import annotations
-
+import annotationlib
 from collections.abc import Sequence
 from dataclasses import fields, replace
 
@@ -260,9 +259,11 @@ async def test_a_field_is_not_enough_to_get_a_service_outside_the_kernel(server,
 async def test_every_group_gets_services_of_the_types_that_it_declares(server, point):
     engine = server.tenant.router[point].engine
     for group in map(load_group, engine.groups):
-        instance = route_group(engine, group)
+        instance, declared = route_group(engine, group), {}
+        for base in reversed(group.__mro__):
+            declared |= annotationlib.get_annotations(base, format=annotationlib.Format.STRING)
         for field in fields(group):
-            assert has_type(getattr(instance, field.name), field.type), f"{group.__name__}.{field.name}"
+            assert has_type(getattr(instance, field.name), declared[field.name]), f"{group.__name__}.{field.name}"
 
 
 def has_type(value, annotation: str) -> bool:

@@ -1,7 +1,5 @@
 """The replacement of damaged files, which root may run in a directory that another user controls."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The scrub's use of memory. ``tests/server/damage/`` tests what it finds."""
 
-from __future__ import annotations
-
 import tracemalloc
 
 from caveau.storage.damage.scrub import Scrub

@@ -1,7 +1,5 @@
 """A barrier entry can be decrypted only under its original storage key, and only with the keyring that encrypted it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -1,7 +1,5 @@
 """The bytes that real commits leave in the physical store, checked with a second implementation of AES-GCM."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

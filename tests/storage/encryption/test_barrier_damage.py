@@ -1,7 +1,5 @@
 """The barrier tells damaged entries apart from those that another node has written with newer keys."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import StoreError
 from caveau.storage.encryption.barrier import KEYRING, ROOT, Barrier, CorruptEntry

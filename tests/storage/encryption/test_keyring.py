@@ -1,7 +1,5 @@
 """A keyring is immutable: rotation returns one with an extra term, and serialization round-trips."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.common.errors import InvalidRequest, StoreError

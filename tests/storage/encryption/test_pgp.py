@@ -1,7 +1,5 @@
 """GnuPG, as a second implementation, decrypts our messages. Unusable keys are rejected."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

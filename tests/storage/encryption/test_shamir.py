@@ -1,7 +1,5 @@
 """Any threshold of shares recovers the secret, fewer reveal nothing, and invalid shares are rejected."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

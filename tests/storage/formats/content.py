@@ -4,8 +4,6 @@ Each kind is a class. Its ``put`` writes the data and may rely on the preceding 
 the data is present. Server-generated values that ``verify`` needs are kept in ``Client.generated``.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

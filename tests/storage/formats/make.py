@@ -4,8 +4,6 @@ Run it in a checkout of the first commit that writes the format. A real server f
 the fixtures also contain data that is only in the write-ahead log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

@@ -1,7 +1,5 @@
 """Walks through a store that has only the required methods. ``conformance.py`` covers the built-in stores."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Fixtures for stores that share one database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Concurrent reads reuse their connections, because opening one costs far more CPU time than a query."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """When a server may act as the leader, on a clock that moves only when the test says so."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The statements that acquire, use and release the lease, each against a database that has moved on."""
 
-from __future__ import annotations
-
 import asyncio
 
 import asyncpg

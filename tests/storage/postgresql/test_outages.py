@@ -1,7 +1,5 @@
 """Faults of a database that other applications use too: locks, poolers, switchovers and long transactions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """A store behind a real PgBouncer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """A server whose machine loses power or network while it writes, so that the database is not notified."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Logins that the database rejects, and connections that are dropped while in use."""
 
-from __future__ import annotations
-
 import asyncpg
 import pytest
 from caveau.framework.clients.postgresql_url import Url

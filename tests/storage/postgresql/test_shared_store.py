@@ -1,7 +1,5 @@
 """Several stores that share one database: the lease, fencing, and the change log."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """A certificate authority for the nodes of a test cluster."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

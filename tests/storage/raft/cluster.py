@@ -1,7 +1,5 @@
 """Nodes of a cluster in one process, with TLS and real files."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager

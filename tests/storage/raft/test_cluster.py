@@ -1,7 +1,5 @@
 """Three nodes with TLS and real files."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

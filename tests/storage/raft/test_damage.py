@@ -1,7 +1,5 @@
 """Drivers with damaged files."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A node with full, failing or stalled disks, or without a quorum."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

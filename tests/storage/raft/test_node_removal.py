@@ -1,7 +1,5 @@
 """Removing a node: it is notified and stops, and the cluster keeps its quorum."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

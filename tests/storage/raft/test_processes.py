@@ -1,7 +1,5 @@
 """Three nodes in separate processes, of which one, two or all are killed at random moments."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

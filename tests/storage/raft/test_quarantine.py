@@ -1,7 +1,5 @@
 """Files that are set aside come back together, wherever a crash interrupts their move."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing, suppress
 

@@ -1,7 +1,5 @@
 """Simulated clusters with a node on Wi-Fi or behind a VPN."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.progress import traffic

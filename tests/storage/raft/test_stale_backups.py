@@ -1,7 +1,5 @@
 """Nodes whose directories were replaced by older copies, as when machines of a cluster are restored from backups."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from pathlib import Path

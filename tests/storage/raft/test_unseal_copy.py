@@ -1,7 +1,5 @@
 """The second copy of the keyring never keeps keys that have been replaced."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy

@@ -1,7 +1,5 @@
 """A PKCS#11 module that emulates how AWS CloudHSM differs from SoftHSM. See ``cloudhsm.c``."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

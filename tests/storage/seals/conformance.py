@@ -3,8 +3,6 @@
 The test module of a seal subclasses ``Conformance`` and provides the ``kms`` fixture.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

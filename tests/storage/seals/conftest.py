@@ -1,7 +1,5 @@
 """Prevents seals from discovering cloud instance metadata or the developer's credentials."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 

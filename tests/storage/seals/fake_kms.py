@@ -1,7 +1,5 @@
 """Local stand-ins for the KMS behind a seal, with the seal configurations that use them or make them fail."""
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import json

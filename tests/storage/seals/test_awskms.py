@@ -1,7 +1,5 @@
 """The AWS KMS seal, tested against moto."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The endpoint and credentials that the AWS KMS client uses. These tests send no real requests."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.clouds.server_credentials import ANYWHERE
 from caveau.common.errors import InvalidRequest, StoreError

@@ -1,7 +1,5 @@
 """The Azure Key Vault seal, tested against fakes of the documented Key Vault and identity platform APIs."""
 
-from __future__ import annotations
-
 import json
 import ssl
 import time

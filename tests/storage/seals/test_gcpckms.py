@@ -1,7 +1,5 @@
 """The Google Cloud KMS seal, tested against fakes of the documented KMS and OAuth token APIs."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode, b64encode
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Several seals wrap the root key, and any one of them can unwrap it."""
 
-from __future__ import annotations
-
 import base64
 import json
 

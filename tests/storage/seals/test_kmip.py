@@ -1,7 +1,5 @@
 """The KMIP seal, tested against the PyKMIP server."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """The base class of KMS and HSM seals, with a key service that runs in the test."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

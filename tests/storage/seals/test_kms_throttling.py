@@ -1,7 +1,5 @@
 """KMS clients retry requests that are rate limited."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """The OCI KMS seal, tested against a fake of its documented REST API and request signatures."""
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode, b64encode

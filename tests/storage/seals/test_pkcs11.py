@@ -1,7 +1,5 @@
 """The PKCS#11 seal, tested against SoftHSM."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fields and the CA bundle that the clients of all cloud key services share."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals import rest

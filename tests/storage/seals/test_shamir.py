@@ -1,7 +1,5 @@
 """The Shamir seal wraps the root key with the unseal key, and detects a wrong unseal key."""
 
-from __future__ import annotations
-
 from importlib.metadata import entry_points
 
 import pytest

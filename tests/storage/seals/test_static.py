@@ -1,7 +1,5 @@
 """The static seal: key sources, key encodings and key rotation."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 

@@ -1,7 +1,5 @@
 """The transit seal, tested against a real server and against malformed responses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

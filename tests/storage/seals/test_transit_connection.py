@@ -1,7 +1,5 @@
 """How the transit seal connects to its server and renews its token, against a server with scripted responses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A seal plugin gets its settings unchanged, and still opens the data of 0.4.0, which stripped them."""
 
-from __future__ import annotations
-
 import hashlib
 from functools import cached_property
 

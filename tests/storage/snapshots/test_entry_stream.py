@@ -1,7 +1,5 @@
 """The stream of entries in a snapshot."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from caveau.common.formats.varint import encode_varint

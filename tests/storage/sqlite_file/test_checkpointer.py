@@ -4,8 +4,6 @@ Older versions of SQLite lose rows in that case if another connection commits at
 about 10,000 attempts, so these tests inspect each checkpoint as it starts instead.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import struct

@@ -1,7 +1,5 @@
 """A copy of a database that fails names the file that is at fault."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable

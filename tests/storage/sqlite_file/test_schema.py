@@ -1,7 +1,5 @@
 """How SQLite stores keep large values, and the conversion of older stores."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sqlite3

@@ -1,7 +1,5 @@
 """Stores to read and write, with and without commits in progress."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.inmem import InmemStore
 from caveau.storage.transactions.store import Store

@@ -1,7 +1,5 @@
 """A physical store whose commits are held back by the test, and other helpers for the tests of ``Store``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Awaitable

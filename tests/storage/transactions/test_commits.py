@@ -1,7 +1,5 @@
 """Commits in flight, failed commits, and commit callbacks."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Conflicts between transactions, and how ``Store.run`` retries them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

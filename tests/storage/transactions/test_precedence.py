@@ -1,7 +1,5 @@
 """A stream of quick writes starves neither a revocation nor a transaction that keeps conflicting."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """How readers see the cache, local commits, and changes made by other servers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Random concurrent transactions have the same result as running them serially."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """What one transaction sees and stores."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

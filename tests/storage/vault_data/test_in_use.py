@@ -1,7 +1,5 @@
 """A source server that is still running is detected, so that incomplete data is not migrated."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The Caddyfile for a protected application: a site, or for a wildcard a snippet that the owner's sites import."""
 
-from __future__ import annotations
-
 from .site import IDENTITY_HEADERS, PROOF_HEADER, Site
 
 

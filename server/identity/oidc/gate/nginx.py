@@ -1,7 +1,5 @@
 """The inside of nginx's server block for a protected application. For a wildcard, each block sets its own upstream."""
 
-from __future__ import annotations
-
 from textwrap import indent
 from typing import Final
 

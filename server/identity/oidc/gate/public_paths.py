@@ -4,8 +4,6 @@ The application gets the path as it was sent, and may read it differently: some 
 So a path is public only if it has a plain spelling, which leaves nothing to resolve.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Sequence

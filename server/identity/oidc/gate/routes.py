@@ -8,8 +8,6 @@ A login is stored as a ``RefreshGrant``, so that every event that revokes refres
 of an earlier release. The grant has neither a provider nor a token hash, so no refresh token can match it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import html
 import math

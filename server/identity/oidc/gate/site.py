@@ -3,8 +3,6 @@
 Values are restricted to characters that need no quoting in any proxy's format.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from ..protected_addresses import is_wildcard

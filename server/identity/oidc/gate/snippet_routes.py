@@ -3,8 +3,6 @@
 The web UI, the CLI and the tests all get the snippets from here.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Annotated, Final

@@ -1,7 +1,5 @@
 """Traefik's dynamic configuration for a protected application: routers, or for a wildcard only a shared middleware."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from ..protected_addresses import host_of

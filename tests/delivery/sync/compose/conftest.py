@@ -1,7 +1,5 @@
 """The owner of a Compose project on Docker's daemon."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

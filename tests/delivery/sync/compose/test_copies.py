@@ -1,7 +1,5 @@
 """Passwords that are also written out where no delivery reaches them."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

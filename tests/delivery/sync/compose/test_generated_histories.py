@@ -3,8 +3,6 @@
 ``CAVEAU_COMPOSE_SEED`` selects other histories.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -3,8 +3,6 @@
 ``CAVEAU_COMPOSE_SEED`` selects other projects.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """The manual's script for MariaDB, against the real database. The container runs this host's MariaDB."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

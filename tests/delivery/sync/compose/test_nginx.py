@@ -1,7 +1,5 @@
 """nginx in a Compose project gets each new certificate. The container runs this host's nginx."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Containers that have an old value, and what ``sync`` says about them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Which containers ``caveau sync`` recreates on Docker's daemon."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

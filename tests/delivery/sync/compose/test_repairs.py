@@ -1,7 +1,5 @@
 """Repairing a file, and removing and adding a project, hide no old value."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

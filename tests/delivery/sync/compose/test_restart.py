@@ -1,7 +1,5 @@
 """The status ``restart`` names its cause and ends with it, and the repair of a file is a change."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

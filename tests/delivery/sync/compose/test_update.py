@@ -1,7 +1,5 @@
 """Which containers a rotation recreates, and what follows when it fails or ``sync`` is killed."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import signal

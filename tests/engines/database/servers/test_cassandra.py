@@ -1,7 +1,5 @@
 """Tests for the Cassandra plugin, with the real driver and a fake server."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Tests for the connection pool: how many connections stay open, and for how long."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.engines.database.servers.connection_pool import ConnectionPool
 

@@ -1,7 +1,5 @@
 """Tests for the Elasticsearch and OpenSearch plugin, against a fake of the parts of both security APIs that it uses."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """Tests for external database plugins. The test plugin stores each user as a file that contains the password."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

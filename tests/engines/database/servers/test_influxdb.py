@@ -1,7 +1,5 @@
 """Tests for the InfluxDB 1.x plugin, against a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from urllib.error import HTTPError

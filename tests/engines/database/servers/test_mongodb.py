@@ -1,7 +1,5 @@
 """Tests for the MongoDB plugin, against a real server. Tests that need a replica set use a fake driver."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """Tests for the MySQL plugin, against a real MariaDB or MySQL server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """When a MySQL server gets the password in clear text."""
 
-from __future__ import annotations
-
 import socketserver
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Tests for PostgreSQL behind a real PgBouncer in transaction pooling mode."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

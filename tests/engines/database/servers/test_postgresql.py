@@ -1,7 +1,5 @@
 """Tests for the PostgreSQL plugin, against a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

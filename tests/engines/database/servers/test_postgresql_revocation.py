@@ -1,7 +1,5 @@
 """What the end of a lease does in a real PostgreSQL, with a superuser and with the guide's root user."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

@@ -1,7 +1,5 @@
 """Tests for the Redis and Valkey plugin, against a real Redis server."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Tests for rotating the root password while requests log in with it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

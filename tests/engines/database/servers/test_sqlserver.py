@@ -1,7 +1,5 @@
 """Tests for the Microsoft SQL Server plugin, with Microsoft's driver and a fake server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

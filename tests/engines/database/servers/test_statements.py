@@ -1,7 +1,5 @@
 """Tests that user-controlled values cannot inject SQL into a statement."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers.statements import (

@@ -1,7 +1,5 @@
 """Tests for database TLS: server verification and client certificates."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

@@ -1,7 +1,5 @@
 """A small ACME client that works over any transport and can also send invalid requests."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Awaitable, Callable, Mapping

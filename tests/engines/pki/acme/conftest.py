@@ -1,7 +1,5 @@
 """Fixtures for a mounted pki engine that serves ACME, and for clients that call it without HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """A DNS server on loopback that resolves only the names that a test adds."""
 
-from __future__ import annotations
-
 import contextlib
 import socketserver
 import threading

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.tests.engines.pki.acme.client import Client, b64, new_key
 

@@ -1,7 +1,5 @@
 """Tests that ACME clients keep their accounts and keys after a migration from Vault or OpenBao."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 

@@ -1,7 +1,5 @@
 """Tests for challenges against loopback servers, whose names only the test DNS server resolves."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

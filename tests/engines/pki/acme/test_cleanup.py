@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from .test_orders import complete_order
 
 DAY = 86400

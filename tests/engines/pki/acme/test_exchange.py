@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.tests.engines.pki.acme.client import b64, new_key

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import base64
 from ipaddress import ip_address
 from types import SimpleNamespace

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.engines.pki.acme.jws import Message, public_jwk, thumbprint
 from caveau.engines.pki.acme.problems import BadPublicKey, BadSignatureAlgorithm, Unauthorized

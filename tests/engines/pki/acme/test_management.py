@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.engines.pki.acme.client import b64

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import pytest
 from caveau.engines.pki.acme.nonces import Nonces
 from caveau.engines.pki.acme.problems import BadNonce

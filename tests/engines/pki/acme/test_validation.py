@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 import hashlib
 
 from caveau.tests.engines.pki.acme.client import b64

@@ -1,7 +1,5 @@
 """Which approvals count, and how the CLI reports a request that waits for one."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

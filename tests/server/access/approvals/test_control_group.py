@@ -1,7 +1,5 @@
 """Control groups: requests that are held until other users approve them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

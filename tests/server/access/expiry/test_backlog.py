@@ -1,7 +1,5 @@
 """Cleanup of many tokens that expired while the server was down."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 

@@ -1,7 +1,5 @@
 """Expiration of entries, driven by a clock that the tests advance."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

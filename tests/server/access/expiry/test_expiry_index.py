@@ -1,7 +1,5 @@
 """The expiry index tracks which namespaces have entries that are due."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

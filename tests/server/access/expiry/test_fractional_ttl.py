@@ -1,7 +1,5 @@
 """A TTL of less than a second."""
 
-from __future__ import annotations
-
 import json
 
 

@@ -1,7 +1,5 @@
 """Lease count quotas, which limit the number of leases and tokens."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, RateLimited
 from caveau.tests.server.leasing import serve

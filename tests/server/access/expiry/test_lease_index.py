@@ -1,7 +1,5 @@
 """The lease index keeps correct counts while leases are added and removed."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import pytest

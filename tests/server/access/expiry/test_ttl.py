@@ -1,7 +1,5 @@
 """TTL calculation: the invariants for every token and lease, and the warnings when a TTL is capped."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.framework.toolkit.limits import min_limit
 from caveau.server.access.expiry.ttl import calculate_ttl

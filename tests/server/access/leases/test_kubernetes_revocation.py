@@ -1,7 +1,5 @@
 """Only Kubernetes can report that the service account of a lease is gone."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.auth.kubernetes_api import kubernetes_api
 from caveau.tests.cli.stub import StubResponse, serving

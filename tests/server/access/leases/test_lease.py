@@ -1,7 +1,5 @@
 """Lease TTL calculation, retry backoff, and the stored lease record."""
 
-from __future__ import annotations
-
 from caveau.common.errors import CorruptEntry
 from caveau.framework import Lease
 from caveau.server.access.leases.lease import LeaseEntry, failure_message, format_lease, lease_lifetime, retry_delay

@@ -1,7 +1,5 @@
 """Issuing, renewing, listing and counting leases."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

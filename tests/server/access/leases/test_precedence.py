@@ -1,7 +1,5 @@
 """Revocations of leases and prefixes that compete with other transactions."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The stored records of a lease and the calls to its engine, from issuance to revocation."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from time import perf_counter

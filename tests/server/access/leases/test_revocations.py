@@ -1,7 +1,5 @@
 """Lease revocation: with the owning token, on request, and after failures."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Leases that are deleted, or cannot be stored, while the server is working on them."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 from caveau.common.errors import StoreError

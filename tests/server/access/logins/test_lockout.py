@@ -1,7 +1,5 @@
 """User lockout: repeated login failures lock a user out temporarily, without revealing whether the user exists."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

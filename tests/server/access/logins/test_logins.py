@@ -1,7 +1,5 @@
 """Logins: the result of an auth method becomes a token, limited by its mount and renewed through the method."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``auth/token``: which tokens a caller can create, with a focus on preventing privilege escalation."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Large policies, and the caches of parsed policies and ACLs, which must never change a decision."""
 
-from __future__ import annotations
-
 import asyncio
 
 from caveau.server.access.policy import kv_grants, policies

@@ -1,7 +1,5 @@
 """A denied value is denied in each of its spellings."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

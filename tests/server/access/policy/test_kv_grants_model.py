@@ -1,7 +1,5 @@
 """Compares the server's decision about every KV operation with a model of what the UI promises about grants."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Generated passwords satisfy their policy, and unsatisfiable policies are rejected."""
 
-from __future__ import annotations
-
 import string
 from collections import Counter
 

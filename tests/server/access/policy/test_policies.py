@@ -1,7 +1,5 @@
 """Stored policies, and the ACL that a token gets from them."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.access.policy import parse_policy

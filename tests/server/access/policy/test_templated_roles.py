@@ -1,7 +1,5 @@
 """Entity metadata that fills an identity template does not become a wildcard or a list in a policy or a role."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 from caveau.tests.engines.ssh.conftest import ED25519

@@ -1,7 +1,5 @@
 """Policies that earlier releases stored without ``template_slashes``. tests/upgrades runs the real releases."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.server.access.policy.upgrade import ambiguous_policies, report_ambiguous_policies, upgrade_policies

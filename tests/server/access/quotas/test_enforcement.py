@@ -1,7 +1,5 @@
 """Which requests count towards a quota."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.access.quotas.enforcement import login_role
 from caveau.server.access.requests.request import LogicalRequest

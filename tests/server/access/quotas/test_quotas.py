@@ -1,7 +1,5 @@
 """Which quota applies to a request, and when a request is rate limited."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import re

@@ -1,7 +1,5 @@
 """The request that the server's own handlers receive."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 

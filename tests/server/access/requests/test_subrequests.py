@@ -1,7 +1,5 @@
 """Subrequests act for their caller, with no more permissions than a direct request."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 

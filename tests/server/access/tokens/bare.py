@@ -1,7 +1,5 @@
 """A token store without the rest of a server, for tests of what it stores."""
 
-from __future__ import annotations
-
 from caveau.common.clock import FakeClock
 from caveau.framework.metrics import Metrics
 from caveau.server.access.expiry.expiry_index import ExpiryIndex

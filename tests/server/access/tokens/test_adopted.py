@@ -1,7 +1,5 @@
 """Batch tokens that Vault or OpenBao issued before the data was adopted."""
 
-from __future__ import annotations
-
 import base64
 import os
 

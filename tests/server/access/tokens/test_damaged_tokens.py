@@ -1,7 +1,5 @@
 """A token whose entries are damaged is still revoked, together with its descendants."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.server.access.tokens.entry import lease_id
 from caveau.server.mounts.layout import ROOT

@@ -1,7 +1,5 @@
 """Tokens of a disabled auth mount are denied immediately, however many there are, and deleted later."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 from caveau.server.access.leases import revocations

@@ -1,7 +1,5 @@
 """Token entries, and their compatibility with earlier and later versions."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 

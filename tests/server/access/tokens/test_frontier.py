@@ -1,7 +1,5 @@
 """Multi-transaction revocations and tokens of disabled auth mounts, tested on a token store without a server."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """The repair of the entries that point to a token."""
 
-from __future__ import annotations
-
 from caveau.tests.server.damage.test_damaged_entries import repair, verify
 from caveau.tests.server.damaging import damage
 

@@ -1,7 +1,5 @@
 """Scans of stored tokens and markers, during which other requests continue."""
 
-from __future__ import annotations
-
 import asyncio
 
 from caveau.server.access.tokens.entity_index import EntityIndex

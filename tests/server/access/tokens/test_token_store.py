@@ -1,7 +1,5 @@
 """What the token store writes for a token, and when it accepts one."""
 
-from __future__ import annotations
-
 import hashlib
 from time import gmtime, perf_counter
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Revocation of tokens with more descendants than one transaction can delete."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

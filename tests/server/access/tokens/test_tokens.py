@@ -1,7 +1,5 @@
 """The token lifecycle: creation, use, expiry and revocation, which must leave nothing in storage."""
 
-from __future__ import annotations
-
 import asyncio
 import string
 from collections import Counter

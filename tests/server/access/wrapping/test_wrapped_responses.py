@@ -1,7 +1,5 @@
 """What is stored for a wrapped response, and which responses and tokens qualify."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Builds minimal audit log lines."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

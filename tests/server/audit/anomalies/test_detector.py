@@ -1,7 +1,5 @@
 """The detector finds planted anomalies in synthetic traffic, using bounded memory."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.benchmarks.anomalies import distinct_accesses, score

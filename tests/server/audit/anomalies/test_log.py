@@ -1,7 +1,5 @@
 """Audit logs are read as they are found on disk: compressed, rotated, truncated, or mixed with other text."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import json

@@ -1,7 +1,5 @@
 """A server detects anomalies in its own requests, and persists what it has learned about its clients."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import weakref

@@ -1,7 +1,5 @@
 """``sys/internal/counters/activity``: which clients are counted, and the contents of the reports."""
 
-from __future__ import annotations
-
 import csv
 
 import orjson

@@ -3,8 +3,6 @@
 Each entry that has changed since the snapshot is damaged in turn, and repaired in each way that the commands offer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

@@ -1,7 +1,5 @@
 """Fixtures for a server with a KV engine, and for a local HTTP server that receives its webhooks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Mapping

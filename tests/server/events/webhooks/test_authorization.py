@@ -2,8 +2,6 @@
 shows who receives events.
 """
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A webhook acts with its owner's current access."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

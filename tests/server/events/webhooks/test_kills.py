@@ -1,7 +1,5 @@
 """Pending webhook events survive a kill of the server."""
 
-from __future__ import annotations
-
 import http.server
 import json
 import queue

@@ -1,7 +1,5 @@
 """For any policies, a webhook gets the same events as a live subscription of its owner."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """A webhook loses what its owner loses, and is revoked when the owner's account is recovered."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

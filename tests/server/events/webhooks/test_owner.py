@@ -1,7 +1,5 @@
 """A webhook receives the events that its owner may see, regardless of who changes it."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 from caveau.tests.server.apply.applying import ApplyHarness

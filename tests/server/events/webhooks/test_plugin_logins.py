@@ -1,7 +1,5 @@
 """A token from a plugin's auth method can own a webhook."""
 
-from __future__ import annotations
-
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
 from caveau.tests.support.released import python

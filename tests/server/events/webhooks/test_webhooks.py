@@ -1,7 +1,5 @@
 """Webhooks post the events that their owner may see, and retry until they are delivered."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.clock import parse_rfc3339
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied

@@ -1,7 +1,5 @@
 """Large request bodies: which callers may send them, and how many can be received concurrently."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The translation of requests and responses to and from HTTP, tested over a real connection."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """The web UI's files are served at the right paths, and are built from the current sources."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Crosses every kind of credential with every event, and compares what still works with the table."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Deleting a userpass user, an AppRole or an auth method revokes its access, and a new account inherits nothing."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from dataclasses import replace

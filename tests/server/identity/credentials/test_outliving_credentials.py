@@ -1,7 +1,5 @@
 """Which credentials outlive a user or an account."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.api import Api
 from caveau.tests.support.oidc_application import Application, log_in_with_role

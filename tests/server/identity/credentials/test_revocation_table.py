@@ -1,7 +1,5 @@
 """Checks each cell of the table "What a revocation leaves" in docs/credentials.md."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 from functools import cache, partial

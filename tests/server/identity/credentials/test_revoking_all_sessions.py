@@ -1,7 +1,5 @@
 """Revoking all sessions of a user."""
 
-from __future__ import annotations
-
 import bcrypt
 
 _QUICK_HASH = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()

@@ -1,7 +1,5 @@
 """Revoking all sessions of a user takes one write, which the user cannot delay. The tokens are deleted afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from unittest.mock import ANY

@@ -1,7 +1,5 @@
 """Sessions are found by entity: listing, revoking, password changes and "Lost phone"."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from types import SimpleNamespace

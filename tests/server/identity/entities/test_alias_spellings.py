@@ -1,7 +1,5 @@
 """Aliases that differ only in case."""
 
-from __future__ import annotations
-
 
 def entity_of(api, role, role_id):
     api.write(f"auth/approle/role/{role}", {"role_id": role_id})

@@ -1,7 +1,5 @@
 """Entity aliases, which identify an entity on an auth mount."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

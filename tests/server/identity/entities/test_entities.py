@@ -1,7 +1,5 @@
 """Entities by id and by name."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.identity.store.records import name_key

@@ -1,7 +1,5 @@
 """Groups, nested groups, and the aliases of external groups."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

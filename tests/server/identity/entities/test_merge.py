@@ -1,7 +1,5 @@
 """Merging entities."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 

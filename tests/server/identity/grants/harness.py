@@ -1,7 +1,5 @@
 """A server with a KV mount of each version, and shortcuts for tests of grants."""
 
-from __future__ import annotations
-
 import json
 
 from caveau.common.errors import NotFound, PermissionDenied

@@ -1,7 +1,5 @@
 """A child token has its user's grants, so leaving out a policy must not free them from that policy's deny rules."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """``sys/grants``: who may read and change grants, and how they combine with policies."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import (
     InvalidRequest,

@@ -1,7 +1,5 @@
 """Who gets which name, when a machine's certificate is due, and what revokes it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The server's join codes, as the CLI decodes them."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.cli.errors import CommandError
 from caveau.cli.machines.join_code import decode_join_code

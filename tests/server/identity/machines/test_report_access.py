@@ -1,7 +1,5 @@
 """Which machines may send reports, and when those are deleted."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.support.machines import add, log_in, unwrap
 

@@ -1,7 +1,5 @@
 """What hosts report about their files, and what the owner sees of it."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

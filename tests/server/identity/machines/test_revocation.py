@@ -1,7 +1,5 @@
 """What is revoked with a machine's credential, or with the issuer of a join code."""
 
-from __future__ import annotations
-
 from caveau.tests.support.machines import add, log_in, unwrap
 from caveau.tests.support.webhooks import WATCH
 

@@ -1,7 +1,5 @@
 """Adding, listing and removing machines, and their join codes."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 from caveau.cli.machines.join_code import decode_join_code

@@ -1,7 +1,5 @@
 """A Kubernetes service account as a machine, and its manifests."""
 
-from __future__ import annotations
-
 import re
 import time
 from base64 import b64decode

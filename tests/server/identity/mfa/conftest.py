@@ -1,7 +1,5 @@
 """A server with a userpass user and a TOTP method, and helpers that simulate an authenticator app."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import AsyncIterator
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A user's factors change in one place, and only with proof or permission."""
 
-from __future__ import annotations
-
 import ast
 from contextlib import nullcontext
 from pathlib import Path

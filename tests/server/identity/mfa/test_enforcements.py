@@ -1,7 +1,5 @@
 """Login enforcements, and validation of the objects that they reference."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 

@@ -1,7 +1,5 @@
 """Login MFA: which logins require it, single-phase and two-phase logins, and invalid passcodes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """MFA methods: the settings of each type, type mismatches, and that secrets are never returned."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Who may change a user's logins, second factors and passkeys."""
 
-from __future__ import annotations
-
 import subprocess
 
 import cbor2

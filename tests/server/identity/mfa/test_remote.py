@@ -1,7 +1,5 @@
 """Duo, Okta and PingID, tested against local TLS mocks that follow the documented APIs and verify each request."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

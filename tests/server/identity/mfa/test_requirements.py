@@ -1,7 +1,5 @@
 """Changes of entities, aliases and auth mounts do not remove an MFA requirement."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qs, urlsplit
 
 import pytest

@@ -1,7 +1,5 @@
 """TOTP keys are generated once, returned once, and deleted with their entity."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Two-factor authentication that users manage themselves, with recovery codes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from urllib.parse import unquote

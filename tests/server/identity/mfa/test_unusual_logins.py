@@ -1,7 +1,5 @@
 """MFA with several enforcements, missing records, concurrent requests and logins that cannot use self-service."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.framework.totp import Totp

@@ -1,7 +1,5 @@
 """A server with the user Ada, who is in a group, and an OIDC client that she is allowed to log in to."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import AsyncIterator

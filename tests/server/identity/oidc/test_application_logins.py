@@ -1,7 +1,5 @@
 """What an application gets from the OIDC provider, and for how long."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """``identity/self/applications`` lists exactly the web applications that the caller can log in to."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import PermissionDenied
 

@@ -1,7 +1,5 @@
 """Which users get an authorization code for which client. The comparison tests with OpenBao cover the error format."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.formats.redirect_uris import is_allowed_redirect
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE

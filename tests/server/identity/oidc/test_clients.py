@@ -1,7 +1,5 @@
 """Chosen client IDs, and the built-in scopes."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.accounts import allow

@@ -4,8 +4,6 @@
 and max_age (test_prompt.py), refresh tokens (test_refresh.py), and the web UI (tests/clients/test_login_responses.py).
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from urllib.parse import parse_qsl

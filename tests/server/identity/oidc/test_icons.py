@@ -1,7 +1,5 @@
 """The name and the icon with which users see an application."""
 
-from __future__ import annotations
-
 import base64
 import io
 

@@ -1,7 +1,5 @@
 """Settings and requests that the OIDC provider rejects, and what it does if its stored records are incomplete."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Named keys: rotation, and which public keys are published."""
 
-from __future__ import annotations
-
 import jwt
 import pytest
 from caveau.common.errors import InvalidRequest

@@ -1,7 +1,5 @@
 """RP-initiated logout: which requests are trusted, and where they may redirect."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl
 
 import pytest

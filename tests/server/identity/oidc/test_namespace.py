@@ -1,7 +1,5 @@
 """Each namespace has its own OIDC keys, clients and providers."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server

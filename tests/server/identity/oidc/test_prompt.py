@@ -1,7 +1,5 @@
 """The server enforces ``prompt`` and ``max_age``, whatever the UI does."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.server.identity.accounts import allow
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, unverified_claims

@@ -1,7 +1,5 @@
 """Refresh tokens: rotation, reuse detection, and everything that revokes them."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

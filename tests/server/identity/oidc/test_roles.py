@@ -1,7 +1,5 @@
 """Identity tokens."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.oidc.conftest import unverified_claims

@@ -1,7 +1,5 @@
 """Key pairs and signatures, checked against published test vectors and PyJWT."""
 
-from __future__ import annotations
-
 import jwt
 import pytest
 from caveau.server.identity.oidc import signing

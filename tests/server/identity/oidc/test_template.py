@@ -1,7 +1,5 @@
 """Claim templates."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The OIDC token and userinfo endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

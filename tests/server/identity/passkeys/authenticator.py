@@ -1,7 +1,5 @@
 """A software WebAuthn authenticator together with the browser's part, written without the server's library."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """A server with passkeys turned on, and the user ann."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.framework.totp import Totp
 from caveau.tests.server.harness import Server

@@ -1,7 +1,5 @@
 """Only the CBOR that WebAuthn uses reaches the decoder."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 from caveau.common.errors import InvalidRequest

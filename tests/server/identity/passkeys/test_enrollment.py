@@ -1,7 +1,5 @@
 """Adding and removing passkeys, on the account page and through an invitation."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

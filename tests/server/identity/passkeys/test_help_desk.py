@@ -1,7 +1,5 @@
 """A help desk that manages accounts, but not MFA, cannot replace a user's passkeys."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.accounts import allow

@@ -1,7 +1,5 @@
 """The configuration of passkeys, and the passwordless login."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """Passkeys without explicit origins follow the server's public address."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import CaveauError
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN

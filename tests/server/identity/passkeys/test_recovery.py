@@ -1,7 +1,5 @@
 """A password reset and a lost phone name the logins that remain, and what their user still needs."""
 
-from __future__ import annotations
-
 from urllib.parse import parse_qs, urlsplit
 
 import pytest

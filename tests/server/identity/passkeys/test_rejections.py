@@ -1,7 +1,5 @@
 """Changes to passkeys that are rejected, and logins during which a passkey or a challenge stops being valid."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.harness import Server

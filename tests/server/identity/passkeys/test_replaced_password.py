@@ -1,7 +1,5 @@
 """A passkey that someone has added with a leaked password is worth nothing once that password is replaced."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.server.damaging import damage

@@ -1,7 +1,5 @@
 """Passkeys in login MFA."""
 
-from __future__ import annotations
-
 import jwt
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied

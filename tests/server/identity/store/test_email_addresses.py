@@ -1,7 +1,5 @@
 """Applications link accounts by email address, so only the first user with an address has it as verified."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.server.damaging import damage

@@ -1,7 +1,5 @@
 """A revocation finds what a user has obtained, even if its alias has changed or its token is gone since."""
 
-from __future__ import annotations
-
 from itertools import product
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Disabling an auth method ends what its external groups allow, but not what they require or deny."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 
 import jwt

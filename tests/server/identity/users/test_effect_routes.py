@@ -1,7 +1,5 @@
 """``identity/revocation-effects`` says what an event will do, and reveals no more than the caller may read."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.server.identity.accounts import add_user, allow, log_in

@@ -1,7 +1,5 @@
 """Offboarding: what it revokes, what it reports, and which permissions the caller needs."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.auth import userpass
 from caveau.common.errors import InvalidRequest, NotActive, NotFound, PermissionDenied, ServiceFailed, StorageDamaged

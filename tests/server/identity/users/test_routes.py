@@ -1,7 +1,5 @@
 """Creating users, resetting their passwords, and invitations."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.harness import Server

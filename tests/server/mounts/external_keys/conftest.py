@@ -1,7 +1,5 @@
 """A server with engines that may use external keys."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.server.harness import Server
 

@@ -1,7 +1,5 @@
 """External keys in AWS KMS, as emulated by moto."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

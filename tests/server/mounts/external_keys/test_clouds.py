@@ -1,7 +1,5 @@
 """External keys in Azure and Google Cloud, tested against fakes of their documented REST APIs."""
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

@@ -1,7 +1,5 @@
 """The pki engine signs with keys in an HSM, as emulated by SoftHSM."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import subprocess

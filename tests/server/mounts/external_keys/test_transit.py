@@ -1,7 +1,5 @@
 """Transit keys that stay in an HSM, as emulated by SoftHSM."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

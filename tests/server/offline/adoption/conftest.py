@@ -1,7 +1,5 @@
 """A new server that tests can restart, so that they check what is stored rather than what is cached."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 import pytest

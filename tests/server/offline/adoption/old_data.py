@@ -1,7 +1,5 @@
 """Builds a small store of a migration source: encrypted entries, and the unseal keys that decrypt them."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

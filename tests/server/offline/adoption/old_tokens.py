@@ -1,7 +1,5 @@
 """Builds tokens and leases in the storage format of a source server."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -1,5 +1,3 @@
-from __future__ import annotations
-
 from caveau.common.clock import parse_rfc3339
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt, protobuf

@@ -1,7 +1,5 @@
 """Migration of cubbyholes and of wrapped responses."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

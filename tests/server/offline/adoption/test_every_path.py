@@ -1,7 +1,5 @@
 """After a snapshot of a real OpenBao is migrated, every readable path returns the same data as before."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

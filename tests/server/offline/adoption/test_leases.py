@@ -1,7 +1,5 @@
 """Migrated leases are renewed and revoked by their original IDs, and expire on time."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.server.leasing import alive, lookup

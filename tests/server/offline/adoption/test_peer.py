@@ -1,7 +1,5 @@
 """After a snapshot of a real OpenBao is migrated, its clients get the same responses as before."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

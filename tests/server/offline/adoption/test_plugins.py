@@ -1,7 +1,5 @@
 """Migration of mounts that use an external plugin, and of the plugin catalog."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from base64 import b64encode

@@ -1,7 +1,5 @@
 """The complete migration, from a snapshot to a store that a server can start from."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence

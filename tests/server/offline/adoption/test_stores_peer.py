@@ -1,7 +1,5 @@
 """Migration from the storage of a real OpenBao with auto-unseal: a Raft directory after a crash, and PostgreSQL."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

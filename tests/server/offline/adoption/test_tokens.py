@@ -1,7 +1,5 @@
 """Migrated tokens keep working, in every form that clients may hold."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

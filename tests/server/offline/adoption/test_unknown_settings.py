@@ -2,8 +2,6 @@
 more permissive.
 """
 
-from __future__ import annotations
-
 import pytest
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt_mount

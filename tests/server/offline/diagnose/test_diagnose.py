@@ -1,7 +1,5 @@
 """``operator diagnose`` finds configuration problems before a server starts."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """The server's root CA is renewed in time, and certificates that are about to expire are reported."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from dataclasses import replace

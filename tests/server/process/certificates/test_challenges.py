@@ -1,7 +1,5 @@
 """The http-01 challenge port, which is publicly reachable while a certificate is being requested."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

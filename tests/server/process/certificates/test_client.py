@@ -1,7 +1,5 @@
 """The ACME client of the listeners."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

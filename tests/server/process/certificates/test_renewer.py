@@ -1,7 +1,5 @@
 """A listener gets its certificate from a pki mount on its own server, and renews it in time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

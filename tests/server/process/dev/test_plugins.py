@@ -1,7 +1,5 @@
 """A dev server registers the plugins in its plugin directory automatically."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """The errors that a worker gets when it cannot read stored entries."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """Requests stay linearizable while workers are paused or killed."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json

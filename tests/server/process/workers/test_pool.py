@@ -1,7 +1,5 @@
 """The set of worker processes stays correct while workers exit and are replaced."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -2,8 +2,6 @@
 server.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from functools import partial

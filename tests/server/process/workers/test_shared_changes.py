@@ -1,7 +1,5 @@
 """Workers either read every changed key that the server records, or learn that they have missed some."""
 
-from __future__ import annotations
-
 import threading
 
 from caveau.server.process.workers import shared_changes as module

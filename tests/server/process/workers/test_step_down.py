@@ -1,7 +1,5 @@
 """Clients of a node's workers do not notice that another node becomes the active one."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """A server with worker processes behaves like one without, regardless of which process handles a request."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """One Raft node with a simulated clock and disk. The test plays the part of its peers."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from caveau.lab.simulation.disk import SimulatedDisk

@@ -1,7 +1,5 @@
 """Log compaction (§7 of the Raft paper): when the state machine is flushed, and which entries the log keeps."""
 
-from __future__ import annotations
-
 from .node import Node, entry, make_configuration
 
 

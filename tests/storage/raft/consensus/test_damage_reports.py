@@ -1,7 +1,5 @@
 """What a damaged node reports to its peers, and how long they believe it."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

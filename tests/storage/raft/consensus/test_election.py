@@ -1,8 +1,6 @@
 """Leader election beyond the plain rules in ``test_raft_paper``: pre-vote, the leader's lease, leadership transfer, and
 stale or duplicate responses."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.consensus.election import LogDiverged
 from caveau.storage.raft.interface import Role, Server

@@ -1,7 +1,5 @@
 """A follower's handling of InstallSnapshot (figure 13 of the Raft paper)."""
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 from dataclasses import replace

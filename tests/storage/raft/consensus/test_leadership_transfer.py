@@ -1,7 +1,5 @@
 """Leadership transfers that cannot start (§3.10 of the dissertation)."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.transport.messages import TimeoutNow
 

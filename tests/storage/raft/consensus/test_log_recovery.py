@@ -1,7 +1,5 @@
 """A node that may have lost its entries, its term and its vote, and the peers that help it to recover."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.consensus.election import LogDiverged
 from caveau.storage.raft.log import commands

@@ -1,7 +1,5 @@
 """Membership changes (chapter 4 of the dissertation), and how a node learns that it was removed."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.consensus import membership
 from caveau.storage.raft.consensus.proposals import Proposal

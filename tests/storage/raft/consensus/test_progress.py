@@ -1,7 +1,5 @@
 """Probing, the window, bare heartbeats, and the rounds in which a learner catches up."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.monitoring import node_status
 

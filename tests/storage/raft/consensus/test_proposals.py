@@ -1,7 +1,5 @@
 """What becomes of a proposal, and what the leader does while its own disk is busy."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import OutcomeUnknown, StoreError
 from caveau.storage.raft.consensus.commit_timing import CommitTiming

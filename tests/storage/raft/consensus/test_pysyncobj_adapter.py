@@ -1,7 +1,5 @@
 """The adapter for PySyncObj, and its import-time check that the library behaves as expected."""
 
-from __future__ import annotations
-
 import select
 import socket
 

@@ -1,7 +1,5 @@
 """Edge cases of a single node, including regression tests for the bugs found in PySyncObj 0.3.17."""
 
-from __future__ import annotations
-
 import pickle
 from typing import get_args
 

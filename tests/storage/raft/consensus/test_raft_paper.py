@@ -4,8 +4,6 @@ Each test passes messages to ``Raft.step`` and so runs through the PySyncObj ada
 rule. Nothing is mocked but the clock, the disk and the network.
 """
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.interface import Role
 from caveau.storage.raft.log.wal import Wal

@@ -1,7 +1,5 @@
 """Linearizable reads (§6.4 of the dissertation). A read gets an index, or None if it has to be retried."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.common.errors import StoreError
 from caveau.storage.raft.transport.messages import ReadIndex, ReadIndexResponse, StaleTermResponse

@@ -1,7 +1,5 @@
 """A node tells an observer why it has made a decision."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.consensus.reasons import Reason
 from caveau.storage.raft.transport.messages import (

@@ -1,7 +1,5 @@
 """The requests of a log recovery, the responses that count, and how the node behaves during and after it."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.log.wal import mark_incomplete
 from caveau.storage.raft.transport.messages import (

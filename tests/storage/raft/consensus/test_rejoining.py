@@ -1,7 +1,5 @@
 """An emptied node never acts as the voter that had its ID."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.consensus import membership
 from caveau.storage.raft.consensus.proposals import Proposal

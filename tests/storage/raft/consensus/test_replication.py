@@ -1,8 +1,6 @@
 """Log replication beyond the plain rules in ``test_raft_paper``: pipelining, flow control, the lease, CheckQuorum, and
 diverged logs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The leader's side of InstallSnapshot, and transfers that something interrupts."""
 
-from __future__ import annotations
-
 import hashlib
 
 import pytest

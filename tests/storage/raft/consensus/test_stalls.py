@@ -1,7 +1,5 @@
 """Connections that carry heartbeats but no entries, or nothing at all."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.transport.messages import AppendEntries, PreVote, PreVoteResponse, TimeoutNow
 

@@ -1,7 +1,5 @@
 """Which messages make ``Raft.step`` request a cycle, and what it does without one."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.transport.messages import NodeRemoved, PreVote, ReadIndex, ReadIndexResponse, StaleTermResponse
 

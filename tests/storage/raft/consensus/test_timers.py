@@ -1,7 +1,5 @@
 """When a node needs its next cycle, and how it treats a time during which it did not run."""
 
-from __future__ import annotations
-
 import pytest
 from caveau.storage.raft.consensus.timeouts import Timeouts
 from caveau.storage.raft.transport.messages import AppendEntries, PreVote

@@ -1,7 +1,5 @@
 """The SQLite state machine with its write buffer: reads see both, and a crash leaves a consistent earlier state."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Staging a snapshot for a restore, across crashes and leader changes."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The wire format of the messages, and the rejection of malformed ones."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 from typing import get_args

@@ -1,7 +1,5 @@
 """The TLS transport: authentication of peers, reconnects, and malformed frames."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import socket

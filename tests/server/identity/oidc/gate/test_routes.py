@@ -1,7 +1,5 @@
 """Forward auth: what /gate/NAME tells a reverse proxy, over a real connection."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import dataclass, field, replace

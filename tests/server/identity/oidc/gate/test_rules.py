@@ -1,7 +1,5 @@
 """The rules of a protected application: a wildcard address, public paths, require_mfa and login_ttl."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from urllib.parse import parse_qsl, urlsplit
 

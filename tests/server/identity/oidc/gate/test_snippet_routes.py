@@ -1,7 +1,5 @@
 """The parameters of the proxies' configuration. tests/clients/test_forward_auth.py runs it on the real proxies."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from caveau.common.errors import InvalidRequest
