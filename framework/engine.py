@@ -374,6 +374,7 @@ class Engine:
 
     @override
     def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
         members = {name: member for base in reversed(cls.__mro__) for name, member in base.__dict__.items()}
         cls.lease_kinds = kinds(members, cls.__name__)
         cls.help = inspect.cleandoc(cls.__dict__.get("help") or cls.__doc__ or "")

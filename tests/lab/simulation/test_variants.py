@@ -39,10 +39,8 @@ def test_an_override_matches_the_function_that_it_replaces(rule):
                 original = getattr(override.__base__, name)
                 assert type(original) is type(member)
                 original = getattr(original, "fget", original)
-                assert (
-                    len({inspect.signature(each, annotation_format=Format.STRING) for each in (original, function)})
-                    == 1
-                )
+                signatures = [inspect.signature(each, annotation_format=Format.STRING) for each in (original, function)]
+                assert signatures[0] == signatures[1]
                 replaced[original.__qualname__] = inspect.getfile(original)
     assert replaced
     if variant := VARIANTS.get(rule):
