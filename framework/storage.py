@@ -4,6 +4,7 @@ Keys are UTF-8 text with ``/`` as separator and without a leading slash. A listi
 prefix in byte order: keys by their names, and each folder once, with a ``/`` at the end.
 """
 
+import builtins
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
@@ -20,7 +21,7 @@ class ReadView(Protocol):
         """Like ``get`` for each name in a folder. A view that wraps another passes them on together."""
         return [await self.get(prefix + name) for name in names]
 
-    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
+    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> builtins.list[str]:
         """List the children of ``prefix`` (empty, or ending in ``/``) that sort after ``after``. A ``limit`` of 0 means
         all.
         """
@@ -60,7 +61,7 @@ class Physical(Protocol):
 
     async def get(self, key: str) -> bytes | None: ...
 
-    async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]: ...
+    async def list(self, prefix: str, after: str = "", limit: int = 0) -> builtins.list[str]: ...
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         """Write ``batch`` atomically. Batches take effect in the order of the calls.

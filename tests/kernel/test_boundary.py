@@ -33,9 +33,9 @@ class PlantedRoutes(RouteGroup):
         "import caveau.server.access.requests.privileged",
         "from ..access.tokens.tokens import TokenEntry, TokenStore as Tokens",
         "from ..mounts.route_groups import route_method",
-        "from ...storage.prefix import *",
+        "from ...storage.transactions.prefix import *",
         "if TYPE_CHECKING:\n    from ..namespaces.tenant import Tenant",
-        "def later():\n    from ...storage.store import Store",
+        "def later():\n    from ...storage.transactions.store import Store",
     ],
 )
 def test_only_a_handler_in_the_kernel_may_import_a_privileged_module(statement):
@@ -64,7 +64,9 @@ def test_only_a_handler_in_the_kernel_may_use_kernel_code_that_it_was_not_given(
 
 
 def test_trusted_infrastructure_may_hold_the_store_but_have_no_handlers():
-    assert list(contract.violations("server/wiring/services.py", "from ...storage.store import Store")) == []
+    assert (
+        list(contract.violations("server/wiring/services.py", "from ...storage.transactions.store import Store")) == []
+    )
     (error,) = contract.violations("server/wiring/services.py", GROUP)
     assert error.endswith("defines routes in read_planted")
 

@@ -8,6 +8,7 @@ import importlib
 import inspect
 import re
 import tomllib
+from annotationlib import Format
 from pathlib import Path
 
 import pytest
@@ -35,7 +36,7 @@ def signature(function):
     """Omits annotations and default values, whose text depends on the Python version and on the file layout."""
     parameters = [
         each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else ...)
-        for each in inspect.signature(function).parameters.values()
+        for each in inspect.signature(function, annotation_format=Format.STRING).parameters.values()
     ]
     text = str(inspect.Signature(parameters)).replace("Ellipsis", "...")
     return f"{text} async" if inspect.iscoroutinefunction(function) else text

@@ -2,7 +2,7 @@
 
 Such an application is a client with a ``protected_address``. The gate acts as its OIDC client: it sends the visitor to
 the default provider, and exchanges the authorization code for a cookie on the application's host. Requests arrive only
-through ``process/edge/gate.py``.
+through ``http/edge/gate.py``.
 
 A login is stored as a ``RefreshGrant``, so that every event that revokes refresh tokens revokes it too, even on a node
 of an earlier release. The grant has neither a provider nor a token hash, so no refresh token can match it.
