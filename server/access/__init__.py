@@ -1,1 +1,1 @@
-"""Who may do what, and for how long: policies, tokens, logins, leases, quotas and response wrapping."""
+"""Who may do what, and for how long: policies, tokens, logins, leases, quotas, wrapping and approvals."""

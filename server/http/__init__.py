@@ -1,1 +1,1 @@
-"""Listeners, TLS, HTTP parsing, CORS, and the files of the web UI."""
+"""Listeners, TLS, HTTP parsing, CORS, the files of the web UI, and the edge between HTTP and the core."""

@@ -1,4 +1,4 @@
-"""Transport-independent requests, with quotas, response wrapping and control groups.
+"""Transport-independent requests and subrequests, and what their handlers get.
 
 ``request`` defines the request types, and ``envelope`` builds the JSON of responses.
 """
