@@ -35,8 +35,7 @@ class Commits(DurableView):
         Cached values are dropped, and transactions that have read them are retried.
         """
         self._sequence += 1
-        if self.on_change is not None:
-            self.on_change(keys)
+        self._announce(keys)
         if keys is None:
             self.cache.clear()
             self._history.invalidate_all(self._sequence)
@@ -51,6 +50,11 @@ class Commits(DurableView):
             self._invalidate_read(key)
         for scan in self._scans:
             scan.stale = scan.stale or keys is None or any(key.startswith(scan.prefix) for key in stale)
+
+    def _announce(self, keys: Collection[str] | None) -> None:
+        self._listings.invalidate(keys)
+        if self.on_change is not None:
+            self.on_change(keys)
 
     def _start_commit(self, txn: Transaction, encrypted: Batch) -> PendingCommit:
         """Encrypt the writes of ``txn`` and pass them to the physical store. ``encrypted`` has those already
@@ -116,8 +120,7 @@ class Commits(DurableView):
                 self._abort(error)
                 return
             self._pending_commits.popleft()
-            if self.on_change is not None:
-                self.on_change(pending_commit.writes)
+            self._announce(pending_commit.writes)
             if pending_commit.writes:
                 self.health.clear("writes")
                 self.health.clear_entries(pending_commit.writes)
@@ -159,8 +162,7 @@ class Commits(DurableView):
         self._pending.clear()
         self._sequence += 1
         lost_keys = {key: None for pending_commit in failed for key in pending_commit.writes}
-        if self.on_change is not None:
-            self.on_change(lost_keys)  # the outcome may be unknown, so the keys may have changed
+        self._announce(lost_keys)  # the outcome may be unknown, so the keys may have changed
         for scan in self._scans:
             scan.stale = True
         for key in lost_keys:

@@ -19,6 +19,7 @@ from ..physical.listing import changes_under, key_range, merge_changes
 from ..physical.walk import key_batches, list_keys
 from ..sqlite_file.data_file import HasDataFile
 from .cache import MISSING, Cache, Watch
+from .listing_cache import ListingCache
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
 
@@ -55,6 +56,7 @@ class DurableView(ReadView):
         self.belongs_to_engine: Callable[[str], bool] = lambda prefix: False
         """Whether a prefix is in the storage of a secrets engine or an auth method."""
         self.cache = Cache(cache_bytes)
+        self._listings = ListingCache(cache_bytes >> 3)
         self._is_standby = False
         self._pending: dict[str, PendingKey] = {}
         self._loads: dict[str, PendingRead] = {}
@@ -256,7 +258,9 @@ class DurableView(ReadView):
         """
         if not prefix.isascii() or not after.isascii():
             validate_key(prefix + after)
-        extra = 0
+        extra, is_cacheable = 0, txn is None and not after and not limit
+        if is_cacheable and (names := self._listings.get(prefix, deep=deep)) is not None:
+            return names
         while True:
             if self._turn.is_exhausted():
                 await asyncio.sleep(0)
@@ -290,6 +294,8 @@ class DurableView(ReadView):
             if deep and self._is_standby:  # Any of the leader's writes makes it stale, so a long walk might never end.
                 raise NeedsLeader
         present = scan.present
+        if is_cacheable and not present:
+            self._listings.put(prefix, names, deep=deep)
         if txn is not None:
             for key, entry in self._pending.items():
                 if key.startswith(prefix):

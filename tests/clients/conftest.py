@@ -118,7 +118,7 @@ def install_node_project(project: Path, directory: Path) -> Path:
     """Copy a Node.js project to ``directory``, install its dependencies there and return the directory."""
     require("node", "npm")
     shutil.copytree(project, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
-    command = ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"]
+    command = ["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"]
     try:
         result = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=180)
     except subprocess.TimeoutExpired:  # npm 11 can hang for ever while it unpacks a download.

@@ -182,7 +182,7 @@ def for_jest(module: str) -> str:
 def test_the_examples_run_in_jest_from_the_packed_fixture(example, tmp_path, monkeypatch):
     status, output = example(["npm", "pack", "--json", str(PAGE.parents[1] / "testing" / "node")], "")
     assert status == 0, output
-    install = ["npm", "install", "--prefer-offline", "--no-audit", "jest@29.7.0", f"./caveau-testing-{RELEASE}.tgz"]
+    install = ["npm", "install", "--no-audit", "jest@29.7.0", f"./caveau-testing-{RELEASE}.tgz"]
     subprocess.run(install, cwd=tmp_path, check=True)
     for name in ("scenarios", "env"):
         (tmp_path / f"{name}.spec.js").write_text(for_jest((tmp_path / f"{name}.test.mjs").read_text()))
@@ -223,7 +223,7 @@ def for_vitest(module: str) -> str:
 @pytest.mark.parametrize("is_copied", [False, True], ids=["linked", "copied"])  # Vitest transforms only a linked one
 def test_the_examples_run_in_vitest(example, tmp_path, is_copied):
     package = PAGE.parents[1] / "testing" / "node"
-    install = ["npm", "install", "--prefer-offline", "--no-audit", f"--install-links={str(is_copied).lower()}"]
+    install = ["npm", "install", "--no-audit", f"--install-links={str(is_copied).lower()}"]
     subprocess.run([*install, "vitest@5.1.2", package], cwd=tmp_path, check=True)
     for name in ("env",) if is_copied else ("scenarios", "env"):
         (tmp_path / f"{name}.spec.mjs").write_text(for_vitest((tmp_path / f"{name}.test.mjs").read_text()))

@@ -17,7 +17,7 @@ UNUSED = """
     caveau.server.identity.passkeys caveau.server.offline caveau.server.process.workers
     caveau.server.sys.counters caveau.server.sys.host caveau.server.sys.plugins caveau.server.sys.policies
 """
-MAX_OWN_MODULES = 479
+MAX_OWN_MODULES = 480
 """Loading modules is most of a start. Raise this only for one that every server needs."""
 
 
