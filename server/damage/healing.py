@@ -25,7 +25,7 @@ from .local_healing import LocalHealer
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.cluster.healing")
 
 _POLL_INTERVAL_SECONDS = 0.1
 _POLL_INTERVAL_WITHOUT_PEERS_SECONDS = 10.0

@@ -21,7 +21,7 @@ from ...storage.raft.log.retention import Base
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 from ..cluster.store import ClusterStore
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.cluster.local_healing")
 
 _MAX_ATTEMPTS, _WINDOW_SECONDS = 10, 3600.0
 """A disk that damages every new file must not be rewritten constantly. A verification always gets an attempt."""

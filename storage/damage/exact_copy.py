@@ -27,7 +27,7 @@ from .log_salvage import SalvagedLog
 from .logged_writes import last_writes
 from .raft_files import read_segments, segment_numbers_on_disk
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.storage.repair.exact_copy")
 
 _EMPTY = Base("", "", INITIAL_INDEX, crc32(NO_OP), 1)
 

@@ -40,7 +40,7 @@ from .raft_files import (
 )
 from .replacement import finish_replacement, replace_files, work_directory
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.storage.repair.healing")
 
 _READ_PAGES_FOR_STARTUP = "SELECT count(*), (SELECT count(*) FROM staged) FROM kv WHERE k >= 'core/' AND k < 'core0'"
 

@@ -16,7 +16,7 @@ from .alarm import ALARM_FILE_NAME, Alarm
 from .commit_counter import find_loss
 from .replacement import finish_replacement
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.storage.repair.sqlite_files")
 
 _ORPHANED_DIRECTORY_NAME = "orphaned"
 

@@ -23,7 +23,7 @@ from ...framework.metrics import Key, Timing
 from ..sqlite_file.checkpointer import Checkpointer
 from ..sqlite_file.table import sqlite_store_error
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.storage.checkpoint_scheduler")
 
 _PAGE_BITS = 12  # 4096 bytes
 _CHECKPOINT_PAGES = 256

@@ -14,7 +14,7 @@ import sqlite3
 
 from . import digest
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.storage.row_ids")
 
 _HIGHEST_ID = 2**63 - 1
 _SEPARATED = "x'01'"
