@@ -37,9 +37,10 @@ class ListenerConfig:
     address: str = directive(ADDRESS, "", example='"0.0.0.0:8200"')
     """Address to listen on, as HOST:PORT. Defaults to `127.0.0.1:8200`. For a Unix listener, the path of the socket."""
     cluster_address: str = directive(ADDRESS, "", example='"10.0.0.1:8201"')
-    """Address to listen on for other [cluster](cluster.md) nodes, as HOST:PORT. Defaults to `address` with the port
-    increased by one. A [PostgreSQL cluster](postgresql-cluster.md#request-forwarding) uses that default only if
-    `cluster_addr` is set, and a login listener never does."""
+    """Address to listen on for other [cluster](cluster.md) nodes, as HOST:PORT. If it is unset, a login listener opens
+    no such port, and a PostgreSQL cluster without `cluster_addr` [uses a random
+    one](details/postgresql.md#a-standby-redirects-writes-with-307). Defaults to `address` with the port increased by
+    one."""
     role: str = directive(
         choice("default", "login", "metrics_only", **{"": "default"}), "default", example='"metrics_only"'
     )
@@ -70,12 +71,11 @@ class ListenerConfig:
     tls_max_version: str = directive(TLS_VERSION, "tls13", example='"tls12"')
     """Maximum TLS version: `tls12` or `tls13`."""
     tls_cipher_suites: tuple[str, ...] = directive(STRINGS, (), example='["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"]')
-    """Cipher suites for TLS 1.2, by IANA or Go name. If unset, OpenSSL's defaults apply."""
+    """Cipher suites for TLS 1.2, by IANA or Go name. Defaults to OpenSSL's list."""
     tls_key_exchange_preferences: tuple[str, ...] = directive(STRINGS, (), example='["X25519", "CurveP256"]')
     """Allowed key exchanges, in order of preference: `X25519MLKEM768`, `X25519`, `CurveP256`, `CurveP384` or
-    `CurveP521`. If unset, OpenSSL's defaults apply. With `tls_require_and_verify_client_cert`, the listener offers only
-    one key exchange. It chooses `CurveP256` if your list contains it. If not, it chooses the first entry that the
-    server's Python version supports."""
+    `CurveP521`. With `tls_require_and_verify_client_cert`, the listener offers only one, which a warning in the log
+    names, so every client must support it. That is `CurveP256` if you list it. Defaults to OpenSSL's list."""
     tls_require_and_verify_client_cert: bool = directive(FLAG, False)
     """If true, connections without a valid client certificate are rejected (mutual TLS)."""
     tls_disable_client_certs: bool = directive(FLAG, False)
@@ -127,9 +127,9 @@ class ListenerConfig:
     max_unauthenticated_request_size: int = directive(BYTES, MIB, example='"64KiB"', forwarded=-1)
     """Maximum body size of unauthenticated requests such as logins, in bytes. A negative value disables the limit."""
     max_request_duration: float = directive(SECONDS, 0.0, example='"5m"')
-    """Request timeout. It does not apply to changes under `sys/` or to the commit of a write that returns data, unless
-    the client closes its side of the connection. A standby waits 90 seconds longer for those. Defaults to
-    `default_max_request_duration`."""
+    """Time after which a request is canceled with 503. While its client is connected, a change under `sys/` is exempt,
+    and so is a write that is being committed and returns data, because the response may have the only copy of a key. A
+    standby waits 90 seconds longer for those. Defaults to `default_max_request_duration`."""
     max_request_json_memory: int = directive(BYTES, 32 * MIB + MIB // 2, example='"64MiB"', forwarded=-1)
     """Maximum size of a JSON body, counted as the bytes of its text plus 16 bytes per value."""
     max_request_json_strings: int = directive(INTEGER, 1_000_000, example="5000", forwarded=-1)
@@ -148,7 +148,8 @@ class ListenerConfig:
     """Maximum number of JSON tokens (strings, other values, brackets, commas and colons) in a body. A negative value
     disables the limit."""
     max_token_header_size: int = directive(BYTES, 0, example='"8KiB"', forwarded=-1)
-    """Maximum length of a client token in a header. If 0 or negative, only the general header size limit applies."""
+    """Maximum length of a client token in a header, in bytes. If 0 or negative, only the limit of 32 KiB for each
+    header applies."""
     require_request_header: bool = directive(FLAG, False)
     """If true, requests without the `X-Vault-Request: true` header are rejected. Other websites cannot make a browser
     send this header."""
@@ -170,7 +171,8 @@ class ListenerConfig:
     x_forwarded_for_reject_not_authorized: bool = directive(FLAG, True)
     """If true, requests with an `X-Forwarded-For` header are rejected unless they come from a trusted proxy."""
     x_forwarded_for_reject_not_present: bool = directive(FLAG, True)
-    """If true, requests without an `X-Forwarded-For` header are rejected."""
+    """If true, and `x_forwarded_for_authorized_addrs` is set, requests without an `X-Forwarded-For` header are
+    rejected, including those of clients that bypass the proxy."""
     x_forwarded_for_client_cert_header: str = directive(TEXT, "", example='"X-Client-Cert"', forwarded="")
     """Name of the header in which a proxy forwards the client certificate."""
     x_forwarded_for_client_cert_decoders: tuple[str, ...] = directive(
@@ -199,8 +201,8 @@ class ListenerConfig:
     redact_version: bool = directive(FLAG, False)
     """If true, the version and build date are omitted from `sys/health` and `sys/seal-status`."""
     disable_unauthed_rekey_endpoints: bool = directive(FLAG, False)
-    """If true, disables `sys/rekey/*` and `sys/rekey-recovery-key/*`, which are authorized by key shares instead of
-    tokens. `sys/rotate/root/*` and `sys/rotate/recovery/*` remain available."""
+    """If true, disables `sys/rekey/*` and `sys/rekey-recovery-key/*`, even with a token or
+    `enable_unauthenticated_access`. `sys/rotate/root/*` and `sys/rotate/recovery/*` remain available."""
     disable_unauthed_generate_root_endpoints: bool = directive(FLAG, False)
     """If true, disables `sys/generate-root/*`. `sys/generate-root-token/*` remains available."""
     disable_replication_status_endpoints: bool = directive(FLAG, False)

@@ -257,8 +257,8 @@ class ServerConfig:
     default_max_request_duration: float = directive(MAX_SECONDS, 90.0, example='"45s"')
     """Request timeout for listeners that do not set `max_request_duration`."""
     keep_deleted_for: float | None = directive(SECONDS, None, example='"30d"')
-    """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret). If unset,
-    that is 30 days, or 0 on a dev server. With 0, a deletion is permanent."""
+    """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret). With 0, a
+    deletion is permanent. Defaults to 30 days, or 0 on a dev server."""
     storage_scrub_interval: float = directive(SECONDS, 86400.0, example='"7d"')
     """Time between [background checks of the storage](details/repair.md#background-scrub). 0 disables them."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
@@ -305,13 +305,13 @@ class ServerConfig:
     disable_cache: bool = directive(ANY_FLAG, False)
     """If true, the read cache is disabled, and entries are decrypted on every read."""
     cache_size: int = directive(NATURAL, 131072, example="262144")
-    """Memory for the cache of decrypted entries, in units of 128 bytes. The default is 16 MiB (131072 units).
-    Keys that do not exist take up to a sixteenth more."""
+    """Memory for the cache of decrypted entries, in units of 128 bytes, so the default is 16 MiB. Remembering which
+    entries do not exist takes up to a sixteenth more."""
     worker_processes: int = directive(NATURAL, 0, example="1")
     """Number of additional [worker processes](details/server.md#worker-processes) that handle requests."""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)
-    """If true, enables `sys/raw`, which can read and write any entry behind the barrier for repairs. Always enabled in
-    dev mode, and for `initialize` blocks."""
+    """If true, enables `sys/raw`, with which a token that has `sudo` there can read and write any stored entry,
+    including every secret. A dev server and the requests in `initialize` blocks can always use it."""
     introspection_endpoint: bool = directive(ANY_FLAG, False)
     """If true, enables `sys/internal/inspect/router/...`. Always enabled in dev mode."""
     enable_response_header_hostname: bool = directive(ANY_FLAG, False)
@@ -320,8 +320,8 @@ class ServerConfig:
     """If true, every response includes the [Raft](cluster.md) node ID in the `X-Vault-Raft-Node-Id` header."""
     # Allowed by default, as in Vault. OpenBao denies it by default.
     unsafe_allow_api_audit_creation: bool = directive(FLAG, True)
-    """If true, [audit devices](audit.md) can be enabled through `sys/audit`. If false, they can only be declared in the
-    configuration file."""
+    """If true, [audit devices](audit.md) can be enabled through `sys/audit`, so a token with `sudo` there can make the
+    server write to files and sockets. If false, only the configuration can declare them."""
     initial_recovery_key_file: str = directive(TEXT, "", example='"/etc/caveau/recovery.key"')
     """File with 32 bytes in base64, which become the recovery key when the server
     [initializes itself](server.md#automatic-initialization). It is not read afterwards."""

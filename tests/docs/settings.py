@@ -24,6 +24,7 @@ BLOCKS = {
     "telemetry": model.TelemetryConfig,
 }
 _EVIDENT_FORMAT = re.compile(r'"(/.*|[\w -]+)"')  # a path, a name or a duration
+_COMPUTED_DEFAULT = re.compile(r" Defaults to (.+?)\.(?= |$)")  # of a field that is empty unless it is set
 
 
 def field_docstrings(cls: type[Any]) -> dict[str, str]:
@@ -59,6 +60,8 @@ def rows(cls: type[Any]) -> Iterator[tuple[str, str, str]]:
         default, example, meaning = format_default(field, kind), field.metadata["example"], meanings[field.name]
         if default == "none" and example and not _EVIDENT_FORMAT.fullmatch(example):
             meaning += f" Example: `{example}`."
+        if default == "none" and (computed := _COMPUTED_DEFAULT.search(meaning)):
+            default, meaning = computed[1], meaning.replace(computed[0], "")
         meaning += " Reloaded on SIGHUP." * field.metadata["reloads"]
         if (first := (field.metadata["names"] or (name,))[0]) != name:
             meaning = f"Alias for `{first}`."
