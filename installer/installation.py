@@ -42,7 +42,7 @@ def check() -> None:
         raise CommandError(
             f"The service cannot read the Python installation in {python}, because of its sandbox or the directory's "
             "permissions. Install Caveau again in a new virtual environment, with a Python that is in /usr or /opt and "
-            "that all users can read."
+            'that all users can read. "sudo scripts/install-python" installs one: see docs/installation.md.'
         )
 
 
