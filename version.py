@@ -27,6 +27,15 @@ def version() -> str:
     return RELEASE
 
 
+def is_older(other: str) -> bool:
+    """Return whether a version is from an earlier release than this one. That includes "", for an unknown version."""
+    return _release_numbers(other) < _release_numbers(RELEASE)
+
+
+def _release_numbers(text: str) -> list[int]:
+    return [int(part) for part in text.partition("+")[0].split(".") if part.isdecimal()]
+
+
 def _commit(git: str) -> str:
     """Return the checked-out commit of a ``.git`` path, or "" if there is no checkout."""
     if os.path.isfile(git):  # a linked worktree or a submodule

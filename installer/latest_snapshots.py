@@ -10,9 +10,8 @@ from typing import Any
 
 from ..cli.http.client import Client
 from ..common.errors import CaveauError
-from ..common.host.paths import list_directory
 from .site import Site
-from .snapshot import decrypted
+from .snapshot import decrypted, find_newest
 
 _PATH = "sys/storage/raft/snapshot-auto/config"
 _VERSION_WITH_SETTING = re.compile(r"\+caveau\.(?!0\.[0-6]\.)")
@@ -21,11 +20,9 @@ _VERSION_WITH_SETTING = re.compile(r"\+caveau\.(?!0\.[0-6]\.)")
 def find_lacking(site: Site) -> list[str]:
     """Return the schedules that lack it. This reads a snapshot, because only a restart gives the setup a token."""
     from ..server.config import ConfigError
-    from ..storage.location import Location
 
     with suppress(OSError):
-        files = [*list_directory(site.snapshots, "*.snap"), *Location(site.data, is_raft=True).own_snapshots()]
-        for newest in sorted(files, key=lambda file: file.stat().st_mtime)[-1:]:
+        if newest := find_newest(site):
             with suppress(CaveauError, ConfigError):  # the server reports failing backups itself
                 return asyncio.run(_read_lacking(site, newest))
     return []

@@ -18,7 +18,7 @@ from ..cli.errors import CommandError
 from ..cli.service_environment import service_environment
 from ..common.errors import CaveauError
 from ..common.host.files import replace_durably
-from ..common.host.paths import exists
+from ..common.host.paths import exists, list_directory
 from ..storage import unfinished_restore
 from . import configuration, daily_snapshot, own_files
 from .endpoint import Endpoint
@@ -72,6 +72,14 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     if incomplete and not allow_incomplete:
         raise CommandError(f"{snapshot}: {incomplete}. Restore a complete snapshot, or add -allow-incomplete.", 1)
     return address
+
+
+def find_newest(site: Site) -> Path | None:
+    """Return the newest of the scheduled snapshots and the node's own. Raises OSError."""
+    from ..storage.location import Location
+
+    files = [*list_directory(site.snapshots, "*.snap"), *Location(site.data, is_raft=True).own_snapshots()]
+    return max(files, key=lambda file: file.stat().st_mtime, default=None)
 
 
 @asynccontextmanager

@@ -19,6 +19,7 @@ from . import (
     latest_snapshots,
     new_ca,
     notifications,
+    outdated_clients,
     own_ca,
     own_files,
     plan,
@@ -130,6 +131,8 @@ def start(
         print(runner.status_message())
     else:
         print(report.next_steps(site, local_server, runner))
+        if not logs_in and (clients := outdated_clients.advice(site)):
+            print(f"\n{clients}")
     if (is_new_config or is_new_machine or run.flags.get_bool("notify")) and (advice := notifications.advice(site)):
         print(f"\n{advice}")
 

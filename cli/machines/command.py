@@ -103,8 +103,11 @@ def list_(run: Invocation) -> int:
         return run.print_data(machines)
     if not machines:
         return run.echo("No machines. To add one, run: caveau machine add NAME -read=PATH")
-    rows = [(machine["name"], machine["mount"], _last_login(machine), _access(machine)) for machine in machines]
-    return run.print_table(rows, ("Name", "Mount", "Last login", "Access"))
+    rows = [
+        (machine["name"], machine["mount"], _last_login(machine), _clients(machine), _access(machine))
+        for machine in machines
+    ]
+    return run.print_table(rows, ("Name", "Mount", "Last login", "Client", "Access"))
 
 
 def show(run: Invocation) -> int:
@@ -129,7 +132,7 @@ def show(run: Invocation) -> int:
         seen = (
             f"was last seen at {time}" if (time := host["last_seen"]) else "has not reported since the server started"
         )
-        run.echo(f"\n{printable(host['name'])} {seen}.\n")
+        run.echo(f"\n{printable(host['name'])} {seen}. Client version: {_client(host)}.\n")
         run.print_table([_project_row(project) for project in host["projects"]], ("Project", "Status", "Secrets"))
         for project in host["projects"]:
             if project.get("command"):
@@ -249,6 +252,16 @@ def _project_advice(project: dict[str, Any]) -> str:
     return f"{printable(project['name'] + services)}: {advice} On the host, run:\n\n    {printable(project['command'])}"
 
 
+def _clients(machine: dict[str, Any]) -> str:
+    return ", ".join(sorted({_client(host) for host in machine["hosts"]})) or "n/a"
+
+
+def _client(host: dict[str, Any]) -> str:
+    """A server up to 0.11.0 has neither field."""
+    version = printable(host.get("client_version") or "unknown")
+    return f"{version} (outdated)" if host.get("client_outdated") else version
+
+
 def _last_login(machine: dict[str, Any]) -> str:
     return f"{machine['last_login'][:19]}Z" if machine["last_login"] else "none recorded"
 
@@ -311,7 +324,8 @@ MACHINE = Group(
         Command(
             "list",
             list_,
-            "Lists all AppRoles and service accounts with their access and last login.\n\n    $ caveau machine list",
+            "Lists all AppRoles and service accounts with their last login, client versions and access.\n\n"
+            "    $ caveau machine list",
             summary="List machines",
             formats=True,
         ),

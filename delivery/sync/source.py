@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
 
+from ... import __version__
 from ...agent.held_secret import SecretNotFound
 from ...agent.kv_versions import Version, version_of
 from ...agent.lifetimes import SuspendAwareClock
@@ -79,7 +80,8 @@ class Source:
         }
         if projects == self._reported:
             return True
-        body = {"host": _label(f"{user_name()}@{socket.gethostname()}", _MAX_HOST_LENGTH), "projects": projects}
+        host = _label(f"{user_name()}@{socket.gethostname()}", _MAX_HOST_LENGTH)
+        body = {"client_version": __version__, "host": host, "projects": projects}
         self._reported, self._revisions = None, {}
         try:
             data = self._call(lambda client: self._send_report(client, body))

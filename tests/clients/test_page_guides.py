@@ -203,6 +203,7 @@ def test_a_rotation_in_a_large_secret_is_followed_to_its_host(page, accessible, 
     page.wait_for_text("revokes the machine's certificates")
     page.run("document.querySelector('dialog form').requestSubmit()")
     page.wait_for_text("has no names for certificates")
+    page.wait_for_text("Client version: unknown outdated")
     page.click("Turn notifications off")
     page.wait_for_text("Turn notifications on")
     accessible()

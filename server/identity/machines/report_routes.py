@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import field, replace
@@ -28,11 +29,13 @@ _MAX_PROJECTS: Final = 200
 _MAX_SECRETS: Final = 1000  # in all projects of a host
 _MAX_CERTIFICATE_NAMES_LENGTH: Final = 4096
 _MAX_STORED_BYTES: Final = 256 << 10  # for all hosts of a machine
+_VERSION_PATTERN: Final = re.compile(r"[0-9][0-9A-Za-z.+-]{0,63}")
 _REVISION_BYTES: Final = 6  # so that every JSON parser reads the number exactly
 
 
 class ReportParams(Params):
     host: Annotated[str, Field("Name of the reporting host and user, such as root@nas.")] = ""
+    client_version: Annotated[str, Field("Version of the host's client, such as 0.12.0.")] = ""
     projects: Annotated[dict[str, Any], Field(
         "The host's projects by name. Each has secrets, the delivered versions by path, and may have a failure: "
         f"{', '.join(FAILURES)}. files_only says that it has no command, and edited that a file keeps edits. "
@@ -68,19 +71,23 @@ class MachineReportRoutes(RouteGroup):
         report = await reports.stored.get(IntactView(view), alias_id)
         if report and p.unchanged_host in report.hosts:
             reports.record_contact(alias_id, report, p.unchanged_host, now)
-            unchanged = report.hosts[p.unchanged_host]["projects"]
-            return {"digest": _digest(*await self._with_revisions(req, holder, unchanged))}
+            unchanged = report.hosts[p.unchanged_host]
+            projects, revisions = await self._with_revisions(req, holder, unchanged["projects"])
+            return {"digest": _digest(projects, revisions, unchanged.get("client_version", ""))}
+        if p.client_version and not _VERSION_PATTERN.fullmatch(p.client_version):
+            raise InvalidRequest("client_version must be a version of at most 64 characters, such as 0.12.0")
         projects, revisions = await self._with_revisions(req, holder, _parse_projects(p))
         report = report or MachineReport(req.caller.meta["role_name"])
         # A machine that has lost its access must still be able to report that.
         if projects and not (report.hosts or holder):
             self._require_access(req)
-        previous = report.hosts[p.host]["projects"] if p.host in report.hosts else {}
+        stored = report.hosts.get(p.host) or Host(projects={}, time=now)
+        previous = stored["projects"]
         for name, project in projects.items():
             if project["failure"]:
                 project["failing_since"] = (name in previous and previous[name]["failing_since"]) or now
-        if projects != previous:
-            hosts = {**report.hosts, p.host: Host(projects=projects, time=now)}
+        if projects != previous or (projects and p.client_version != stored.get("client_version", "")):
+            hosts = {**report.hosts, p.host: Host(projects=projects, time=now, client_version=p.client_version)}
             report = replace(report, hosts={name: host for name, host in hosts.items() if host["projects"]})
             if len(report.hosts) > _MAX_HOSTS or len(report.dump()) > _MAX_STORED_BYTES:
                 raise InvalidRequest(
@@ -89,7 +96,7 @@ class MachineReportRoutes(RouteGroup):
                 )
             reports.stored.put(view, alias_id, report)
         reports.record_contact(alias_id, report, p.host, now)
-        return {"digest": _digest(projects, revisions), "revisions": revisions}
+        return {"digest": _digest(projects, revisions, p.client_version), "revisions": revisions}
 
     async def _with_revisions(
         self, req: CoreRequest, holder: CertificateHolder | None, projects: dict[str, Project]
@@ -156,8 +163,8 @@ def _check_name(name: str, limit: int = MAX_NAME_LENGTH) -> None:
         raise InvalidRequest(f"each host, project and path must have 1 to {limit} printable characters")
 
 
-def _digest(projects: Mapping[str, Project], revisions: Mapping[str, int]) -> int:
-    content = json.dumps([projects, revisions], sort_keys=True).encode()
+def _digest(projects: Mapping[str, Project], revisions: Mapping[str, int], client_version: str) -> int:
+    content = json.dumps([projects, revisions, client_version], sort_keys=True).encode()
     return int.from_bytes(hashlib.sha256(content).digest()[:_REVISION_BYTES])
 
 

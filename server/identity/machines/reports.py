@@ -16,6 +16,7 @@ from ....framework.toolkit.intact_reads import IntactView
 from ....framework.toolkit.kv_backend import KvBackend
 from ....storage.transactions.prefix import PrefixView
 from ....storage.transactions.store import Store
+from ....version import is_older
 from ...mounts.layout import MACHINE_REPORTS, Namespace
 from ...mounts.mounts import Router
 from ..credentials.machine_certificates import CertificateHolder, MachineCertificates, Renewal, holder_key
@@ -45,6 +46,7 @@ class Project(TypedDict):
 class Host(TypedDict):
     projects: dict[str, Project]
     time: float  # of the last report that differed from the previous one
+    client_version: NotRequired[str]  # which clients up to 0.11.0 do not report
 
 
 @record_class(frozen=True, slots=True)
@@ -137,7 +139,9 @@ class MachineReports:
                     projects[-1]["certificates"] = certificates
                 if failure:
                     projects[-1] |= describe_diagnosis(name, project["failure"], project.get("diagnosis", {}))
+            client_version = host.get("client_version", "")
             hosts.append({
+                "client_outdated": is_older(client_version), "client_version": client_version,
                 "last_seen": last_seen and rfc3339(int(last_seen)), "name": host_name, "projects": projects,
                 "status": _worst_status(*projects),
             })  # fmt: skip

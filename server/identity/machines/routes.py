@@ -197,7 +197,10 @@ class MachineRoutes(MachineGroup):
 
         hosts has the reports of caveau sync, unless the caller may not read the grants. Each status is current, behind
         or failing, or unknown if a secret has no versions or the caller may not read it. last_seen is null until the
-        host has reported to the current active node. certificates has the machine's DNS names, with their PKI mounts.
+        host has reported to the current active node. client_version is empty for a client up to 0.11.0, and
+        client_outdated is true if it is empty or from an earlier release than the server.
+
+        certificates has the machine's DNS names, with their PKI mounts.
         """
         return await self._describe(req, await self._named(req, p))
 

@@ -89,7 +89,7 @@ def test_a_machine_from_its_first_code_to_its_removal(caveau, add):
     assert [file.stat().st_mode & 0o777 for file in Path(first.directory).iterdir()] == [0o600]
     assert "expired or was already used" in caveau("machine", "join", stdin=code).err
     assert read_password(load_credential("nas")) == "hunter2"
-    assert re.search(r"nas +approle/ +20\S+Z +secret/apps/, secret/typo", caveau("machine", "list").out)
+    assert re.search(r"nas +approle/ +20\S+Z +n/a +secret/apps/, secret/typo", caveau("machine", "list").out)
     assert "machine-nas" in caveau("machine", "show", "nas").out
 
     revoked, new = (caveau("machine", "new-code", "nas", "-revoke", "-field=join_code").out for _ in range(2))

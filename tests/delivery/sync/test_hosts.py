@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from caveau import __version__
 
 TABLE = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"\n'
 
@@ -90,3 +91,10 @@ def test_a_quadlet_can_name_its_env_file_after_itself(host, unit, code):
     host.sync("add", "-file=db.env", "secret/nas/app")
     host.rotate("hunter 2")
     assert ("db.container" in host.sync(code=code)) == bool(code)
+
+
+def test_the_server_shows_the_version_of_the_client(host):
+    assert " n/a " in host.caveau("machine", "list")
+    host.sync("add", "secret/nas/app")
+    assert f" {__version__}  " in host.caveau("machine", "list")
+    assert f"Client version: {__version__}." in host.caveau("machine", "show", "nas")

@@ -40,6 +40,9 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
     <Card title={`Projects on ${verbatim(host.name)}`}>
       <p>
         Last seen: <LastSeen host={host} />
+        <br />
+        Client version: {host.client_version ? verbatim(host.client_version) : "unknown"}{" "}
+        {host.client_outdated ? <Badge kind="soon">outdated</Badge> : null}
       </p>
       <Table
         headers={["Project", "Status", "Secrets"]}

@@ -54,6 +54,9 @@ export interface Project {
 export interface Host {
   name: string;
   last_seen: string | null;
+  /** Empty for a client up to 0.11.0. */
+  client_version: string;
+  client_outdated: boolean;
   projects: Project[];
 }
 

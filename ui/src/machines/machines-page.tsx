@@ -75,6 +75,9 @@ export function MachinesPage(): JSX.Element {
                         }
                       >
                         {machine.status ? <StatusBadge status={machine.status} /> : null}
+                        {machine.hosts.some((host) => host.client_outdated) ? (
+                          <Badge kind="soon">outdated client</Badge>
+                        ) : null}
                         {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
                       </ListItem>
                     ))}

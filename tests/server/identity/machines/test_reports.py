@@ -9,6 +9,7 @@ from caveau.server.process.machine_watcher import report_overdue
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.identity.machines.test_routes import NAS, ROLE, add, redeem, session, token_without
+from caveau.version import RELEASE
 
 REPORT, APP = "identity/machine-report", "kv/nas/app"
 
@@ -70,8 +71,9 @@ async def test_the_owner_sees_a_rotation_arrive(server, token):
         "secrets": secrets,
         "status": "behind",
     }
+    client = {"client_outdated": True, "client_version": ""}
     assert (await show(server))["hosts"] == [
-        {"last_seen": seen, "name": "root@nas", "projects": [project], "status": "behind"}
+        {"last_seen": seen, "name": "root@nas", "projects": [project], "status": "behind", **client}
     ]
     await report(server, token, {APP: 2}, failure="command")
     assert (await show(server))["status"] == "failing"
@@ -345,3 +347,23 @@ async def test_a_machine_that_never_had_access_cannot_report(server):
     await server.call("update", f"{NAS}/tune", {"notify": True})
     with pytest.raises(PermissionDenied):
         await report(server, token, {APP: 1}, failure="denied")
+
+
+@pytest.mark.parametrize(
+    ("version", "is_outdated"), [("", True), ("0.9.0+g1a", True), (f"{RELEASE}+g0", False), ("0.100.0", False)]
+)
+async def test_a_client_is_outdated_if_it_is_from_an_earlier_release(server, token, version, is_outdated):
+    body = {"host": "root@nas", "projects": {"/srv/app": {"secrets": {APP: 1}}}}
+    earlier = await server.call("update", REPORT, body | {"client_version": "0.1.0"}, token)
+    latest = await server.call("update", REPORT, body | {"client_version": version}, token)
+    short = await server.call("update", REPORT, {"unchanged_host": "root@nas"}, token)
+    # A process that still runs the other client then sends its full report again.
+    assert earlier.data["digest"] != latest.data["digest"] == short.data["digest"]
+    (host,) = (await show(server))["hosts"]
+    assert (host["client_version"], host["client_outdated"]) == (version, is_outdated)
+
+
+@pytest.mark.parametrize("version", ["1" * 65, "0.12.0\n", "<b>"])
+async def test_a_client_version_must_look_like_one(server, token, version):
+    with pytest.raises(InvalidRequest, match="client_version"):
+        await server.call("update", REPORT, {"host": "root@nas", "client_version": version}, token)
