@@ -1,15 +1,16 @@
 """Measures the space that is left for a store on the local disk. The methods block."""
 
 import shutil
-from collections.abc import Mapping, Sequence
-from contextlib import closing
+import sqlite3
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple, Self
 
 from ..common.host.paths import list_directory
 from ..framework.storage import Physical
 from .physical.listing import prefix_end
-from .sqlite_file.table import RAFT_STATE_PATTERN, VALUE_SIZE, connect
+from .sqlite_file.table import RAFT_STATE_PATTERN, VALUE_SIZE, connect, sqlite_store_error
 
 _PREFIX_SIZE_SQL = f"SELECT total(length(k) + {VALUE_SIZE}) FROM kv WHERE k >= ? AND k < ?"  # noqa: S608 - a constant
 
@@ -24,7 +25,7 @@ class Usage(NamedTuple):
 
 class LocalFiles(NamedTuple):
     """The files of a store. ``file`` is None for Raft, whose database changes its name. The methods raise OSError and
-    sqlite3.Error."""
+    StoreError."""
 
     directory: Path
     file: Path | None
@@ -52,7 +53,7 @@ class LocalFiles(NamedTuple):
 
     def reusable_bytes(self) -> int:
         """Return the size of the database's unused pages. SQLite fills them again, but never shrinks the file."""
-        with closing(connect(self._database())) as database:
+        with self._connection() as database:
             [(size,)] = database.execute(
                 "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size"
             )
@@ -60,12 +61,20 @@ class LocalFiles(NamedTuple):
 
     def stored_bytes(self, prefixes: Mapping[str, Sequence[str]]) -> dict[str, int]:
         """Return the size of the entries under each group of key prefixes, without reading large values."""
-        with closing(connect(self._database())) as database:
+        with self._connection() as database:
 
             def size(prefix: str) -> int:
                 return int(database.execute(_PREFIX_SIZE_SQL, (prefix, prefix_end(prefix))).fetchone()[0])
 
             return {name: sum(map(size, group)) for name, group in prefixes.items()}
+
+    @contextmanager
+    def _connection(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with closing(connect(path := self._database())) as database:
+                yield database
+        except sqlite3.Error as error:
+            raise sqlite_store_error(path, error) from error
 
     def _database(self) -> Path:
         if file := self.file or max(list_directory(self.directory, RAFT_STATE_PATTERN), default=None):

@@ -305,8 +305,8 @@ class ServerConfig:
     disable_cache: bool = directive(ANY_FLAG, False)
     """If true, the read cache is disabled, and entries are decrypted on every read."""
     cache_size: int = directive(NATURAL, 131072, example="262144")
-    """Memory for the cache of decrypted entries, in units of 128 bytes, so the default is 16 MiB. Remembering which
-    entries do not exist takes up to a sixteenth more."""
+    """Memory for the cache of decrypted entries, in units of 128 bytes, so the default is 16 MiB. Large listings
+    take up to an eighth more, and remembering which entries do not exist a sixteenth."""
     worker_processes: int = directive(NATURAL, 0, example="1")
     """Number of additional [worker processes](details/server.md#worker-processes) that handle requests."""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)

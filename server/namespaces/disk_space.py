@@ -6,11 +6,10 @@ logins and the server's own work.
 
 import asyncio
 import logging
-import sqlite3
 import time
 from typing import Final
 
-from ...common.errors import Unavailable
+from ...common.errors import StoreError, Unavailable
 from ...framework.problems import AdvanceNotice
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.free_space import LocalFiles, Usage
@@ -67,7 +66,7 @@ class DiskSpace:
                     self._store.problems.clear(_KIND, "")
                 elif time.monotonic() >= self._next_scan_at:
                     await self._report(files, available)
-            except (OSError, sqlite3.Error) as error:  # The store reports its own failures.
+            except (OSError, StoreError) as error:  # The store reports its own failures.
                 _log.debug("the free space could not be measured: %s", error)
                 return None
         return available
