@@ -1,10 +1,10 @@
 """The cache of large listings, which cost far more to read and to check for damage than to copy."""
 
 from collections.abc import Collection
+from sys import getsizeof
 
 MIN_NAMES = 100
 _MAX_LISTINGS = 16  # Every commit is compared with each.
-_BYTES_PER_NAME = 60  # besides its characters
 
 
 class ListingCache:
@@ -19,7 +19,7 @@ class ListingCache:
         return None if cached is None else cached[0].copy()
 
     def put(self, prefix: str, names: list[str], *, deep: bool) -> None:
-        if len(names) < MIN_NAMES or (size := _BYTES_PER_NAME * len(names) + sum(map(len, names))) > self._capacity:
+        if len(names) < MIN_NAMES or (size := sum(map(getsizeof, names), getsizeof(names))) > self._capacity:
             return
         listings = self._listings
         listings[prefix, deep] = names.copy(), size
@@ -28,9 +28,11 @@ class ListingCache:
 
     def invalidate(self, keys: Collection[str] | None) -> None:
         """Drop the listings of all folders above ``keys``. None means that any key may have changed."""
-        if self._listings:
-            self._listings = {
-                (prefix, deep): cached
-                for (prefix, deep), cached in self._listings.items()
-                if keys is not None and not any(key.startswith(prefix) for key in keys)
-            }
+        if keys is None:
+            self._listings.clear()
+        elif self._listings:
+            prefixes = tuple(prefix for prefix, _ in self._listings)
+            changed = [key for key in keys if key.startswith(prefixes)]
+            for prefix, deep in [*self._listings] if changed else ():
+                if any(key.startswith(prefix) for key in changed):
+                    del self._listings[prefix, deep]
