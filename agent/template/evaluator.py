@@ -284,7 +284,8 @@ def _argument_problem(function: Any, arguments: list[Any]) -> str:
         return f"takes {expected_count} arguments, not {len(arguments)}"
     annotations = [annotation for name, annotation in function.__annotations__.items() if name != "return"] or [""]
     for position, argument in enumerate(arguments):
-        annotation = annotations[min(position, len(annotations) - 1)].partition("[")[0]
+        declared = annotations[min(position, len(annotations) - 1)]  # Only the client's own modules have strings.
+        annotation = declared.partition("[")[0] if isinstance(declared, str) else getattr(declared, "__name__", "")
         types = _TYPES_BY_ANNOTATION.get(annotation)
         if types and (not isinstance(argument, types) or (isinstance(argument, bool) and annotation != "bool")):
             return f"takes a {type_name(types[0]())} here, not a {type_name(argument)}"
