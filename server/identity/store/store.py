@@ -32,7 +32,7 @@ case-sensitive (see ``Directory._link``).
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, override
+from typing import TYPE_CHECKING
 
 from ....common.clock import Clock
 from ....common.errors import DamagedEntry, PermissionDenied, existing
@@ -65,18 +65,16 @@ CachedProfile = tuple[Profile, list[tuple[str, bytes | None]], Watch]
 watches is empty if the entries were read in a transaction."""
 
 
-class _RecordingView(ReadView):
+class _RecordingView:
     """A view that records every entry that is read through it."""
 
     def __init__(self, view: ReadView) -> None:
         self.entries: list[tuple[str, bytes | None]] = []
         self._view = view
+        self.list = view.list
 
-    @override
-    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
-        return await self._view.list(prefix, after, limit)
+    get_each = ReadView.get_each
 
-    @override
     async def get(self, key: str) -> bytes | None:
         """Read ``key`` from the wrapped view, and append the key and its value (None if missing) to ``entries``."""
         raw = await self._view.get(key)

@@ -182,6 +182,17 @@ async def test_only_a_read_is_repeated_after_storage_damage(two, monkeypatch, op
         assert (await lookup_self(node, op)).data["id"] == node.root
 
 
+async def test_a_request_waits_while_the_node_heals_itself_unless_it_is_about_the_node(two, monkeypatch):
+    node, attempt = two.nodes[0], asyncio.get_running_loop().create_future()
+    healer = SimpleNamespace(local=SimpleNamespace(attempt=attempt), is_damaged=True)
+    monkeypatch.setattr(node.core, "failover", partial(handle_with_failover, healer, node.core, node.core.role))
+    lookup = asyncio.ensure_future(lookup_self(node, "read"))
+    status = await node.core.dispatch(SimpleNamespace(term=None), LogicalRequest("id", "read", "sys/seal-status"))
+    assert (status.data["sealed"], (await asyncio.wait([lookup], timeout=0.05))[0]) == (False, set())
+    attempt.set_result(True)
+    assert (await lookup).data["id"] == node.root
+
+
 async def test_a_standby_serves_nothing_until_it_has_loaded_a_snapshot(two):
     active, standby = two.nodes
     await write_secret(active, "1")
