@@ -21,7 +21,7 @@ _SECRETS = 60
 _FILLER_WRITES = 44  # of 250 KB, which fill more than a segment of the Raft log
 
 _WITHOUT_IDLE_CHECKPOINTS = """
-from caveau.storage import checkpoint_scheduler
+from caveau.storage.sqlite import checkpoint_scheduler
 assert checkpoint_scheduler.IDLE_SECONDS
 checkpoint_scheduler.IDLE_SECONDS = 86400
 """

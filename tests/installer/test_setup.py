@@ -155,7 +155,7 @@ def test_a_failed_restore_leaves_the_earlier_state_or_a_restored_server(manual_s
     assert manual_setup("-yes").returncode == 0
     key_file, snapshot = config / "unseal.key", max(state.glob("snapshots/*.snap"))
     key, ca, restore = key_file.read_text(), (config / "ca.pem").read_text(), ("-yes", f"-restore={snapshot}")
-    assert "caveau exec -secret=PATH -- env" in manual_setup(*restore, "-dry-run").stdout
+    assert "caveau machine set-aside PATH" in manual_setup(*restore, "-dry-run").stdout
     (home / "cut.snap").write_bytes(snapshot.read_bytes()[:2000])
     assert "cut.snap cannot be read" in manual_setup("-yes", f"-restore={home / 'cut.snap'}").stderr
     assert key_file.read_text() == key

@@ -67,7 +67,7 @@ NONDETERMINISTIC_PATHS = re.compile(r"crl/rotate|datakey|encrypt|generate$|issue
 """Paths whose response differs every time, or where the active node writes before it responds."""
 CONSTANT_ROUTES = re.compile(
     r"sys/(activation-flags|decode-token|experiments|internal/ui/(feature-flags|\w+-messages)|plugins/|raw($|\[)|tools/"
-    r"|version-history|well-known|grants/\w+/id/)"
+    r"|internal/acl/describe|version-history|well-known|grants/\w+/id/)"
 )
 """Routes that do not depend on stored data, or that list only its folders. Routes by entity or group ID are included
 because the IDs are not known in advance, and they share their handlers with the routes by name.
