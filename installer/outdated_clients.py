@@ -38,7 +38,7 @@ def advice(site: Site) -> str:
     if paragraphs:
         paragraphs.append(
             f"This is from the snapshot of {taken}. {_LIST}\n"
-            'To replace a client, see "Upgrade the hosts\' clients" in docs/upgrading.md.'
+            """To replace a client, see "Upgrade the hosts' clients" in docs/upgrading.md."""
         )
     return "\n\n".join(paragraphs)
 
