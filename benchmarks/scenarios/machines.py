@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from functools import partial
 
-from gate import check_load
+from gate import GATE, check_load
 from session import Operation, Session, scenario
 
 from .kv import fill
@@ -56,7 +56,7 @@ def machines(s: Session, size: int) -> Iterator[Operation]:
 def users(s: Session, size: int) -> Iterator[Operation]:
     headers = dict(line.split(": ", 1) for line in check_load(s.server).headers)
     s.each(lambda n: s.put("identity/entity", name=f"user{n}"), range(size))
-    yield _Ours("a check of forward auth", lambda _: s.send("GET", "/gate/app", token="", **headers))
+    yield _Ours("a check of forward auth", lambda _: s.send("GET", GATE, token="", **headers))
 
     def add(name: str) -> str:
         s.cli("user", "add", name, stdin="a long enough password\n" * 2)
