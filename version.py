@@ -2,7 +2,7 @@
 
 import os
 
-RELEASE = "0.11.0"
+RELEASE = "0.12.0"
 
 
 def version() -> str:
