@@ -12,7 +12,7 @@ from ..common.host.files import write_private
 from ..common.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
-from .kv_versions import Version
+from .kv_versions import Offer
 from .replaced_files import RenderedVersions, link
 from .template import TemplateError
 
@@ -44,9 +44,9 @@ class Destination:
         except ValueError as error:
             raise ConfigError(f"{config.origin}: {error}") from None
 
-    def write(self, content: bytes, versions: Mapping[str, Version]) -> bool:
+    def write(self, content: bytes, versions: Mapping[str, Offer]) -> bool:
         """Write the file, unless it has this content already. Returns whether its content or owner has changed. Raises
-        OSError or TemplateError. ``versions`` are those of the KV secrets in the content."""
+        OSError, ClientError or TemplateError. ``versions`` are those of the KV secrets in the content."""
         path, mode, user, group = self._path, self._config.perms, self._user, self._group
         try:
             old_stat = path.stat()

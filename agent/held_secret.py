@@ -34,6 +34,22 @@ def read_secret(client: Client, path: str, query: str, *, name: str) -> dict[str
     return secret
 
 
+def read_version(client: Client, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the fields and the metadata at an API path of KV version 2, which are empty if not available.
+
+    A deleted version still has metadata. Raises ClientError.
+    """
+    try:
+        data = read_secret(client, path, f"version={number}", name=path).get("data") or {}
+    except SecretNotFound as error:
+        return {}, error.metadata
+    except APIError as error:
+        if error.status != 403:  # A policy may allow only the latest version.
+            raise
+        return {}, {}
+    return data.get("data") or {}, data.get("metadata") or {}
+
+
 class HeldSecret:
     """A value, with the plan to renew it or read it again. ``token`` is set if the secret is a token."""
 

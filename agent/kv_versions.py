@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
+from enum import Enum, auto
 from pathlib import Path
 from typing import Any, NamedTuple
 
-_NEWEST_COPIES = 9
+_NEWEST_VALUES = 9
+_MAX_COPIES = 100
 
 
 class Version(NamedTuple):
@@ -23,11 +26,62 @@ def version_of(metadata: dict[str, Any]) -> Version:
     return Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
 
 
-def continues(held: Version, offered: Version) -> bool:
-    """Return whether ``offered`` can be the ``held`` version or a successor, judging by their numbers."""
-    return held.number > 0 and (offered == held or offered.number > held.number)
+class History(Enum):
+    """What the server knows of the version that a host holds. Unless it is ``SEEN``, that may be the only copy."""
+
+    SEEN = auto()
+    LOST = auto()
+    """The server's values are older, or were edited from older ones."""
+    RECREATED = auto()
+    """The secret was created anew, so it has inherited no fields."""
+    UNKNOWN = auto()
+    """The secret has no versions, or no longer shows that one."""
 
 
-def surplus_copies(oldest_first: Sequence[Path]) -> Sequence[Path]:
-    """Return the copies of a replaced value that are beyond the limit. Repeated changes never displace the first."""
-    return oldest_first[1:-_NEWEST_COPIES]
+class Offer(NamedTuple):
+    """The version that the server has returned. ``read_earlier`` requests another, and returns 0 if it is not shown."""
+
+    version: Version
+    read_earlier: Callable[[int], Version]
+
+    def history_of(self, held: Version) -> History:
+        """An edit after a restore has a new time, but its other fields are old, so the secret's history decides."""
+        if not held.number:
+            return History.UNKNOWN
+        if (counterpart := self._numbered(held.number)) == held:
+            return History.SEEN
+        if self.version.number and not counterpart.number:
+            return History.LOST if self.version.created < held.created else History.UNKNOWN
+        return History.RECREATED if self._numbered(1).created > held.created else History.LOST
+
+    def _numbered(self, number: int) -> Version:
+        return self.version if self.version.number <= number else self.read_earlier(number)
+
+
+def _lines_of(file: Path) -> dict[int, bytes]:
+    return dict(enumerate(file.read_bytes().splitlines()))
+
+
+def surplus_copies(
+    oldest_first: Sequence[Path], fields_of: Callable[[Path], Mapping[Any, Any]] = _lines_of
+) -> list[Path]:
+    """Return the copies of replaced values that are beyond the limit. Raises OSError.
+
+    The first and the newest copies stay, and so do those with one of the newest values of any field. A field that is
+    rotated often therefore cannot displace the only copy of another one. By default, each line of a file is a field.
+    """
+    if len(oldest_first) <= _NEWEST_VALUES + 1:
+        return []
+    newer_values: defaultdict[Any, list[Any]] = defaultdict(list)
+    kept, surplus = 1, []
+    for position, copy in enumerate(reversed(oldest_first[1:])):
+        is_needed = position < _NEWEST_VALUES
+        for name, value in fields_of(copy).items():
+            if len(newer_values[name]) < _NEWEST_VALUES and value not in newer_values[name]:
+                newer_values[name].append(value)
+                is_needed = True
+        if is_needed and kept < _MAX_COPIES:
+            kept += 1
+        else:
+            surplus.append(copy)
+    return surplus

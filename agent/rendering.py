@@ -18,7 +18,7 @@ from .config import EnvTemplateConfig, FileTemplateConfig, TemplateConfig, Templ
 from .errors import format_error
 from .files import Destination, check_replacement
 from .held_secret import SecretNotFound
-from .kv_versions import Version
+from .kv_versions import Offer
 from .lifetimes import MAX_SLEEP_SECONDS, SuspendAwareClock
 from .persistence import Persistence
 from .pki_cert import read_rendered
@@ -48,9 +48,9 @@ class Target(Protocol):
     @property
     def config(self) -> TemplateConfig: ...
 
-    def put(self, text: str, versions: Mapping[str, Version]) -> Command | None:
-        """Store the rendered text, and return the command to run, if any, because it changed. Raises OSError or
-        TemplateError on failure.
+    def put(self, text: str, versions: Mapping[str, Offer]) -> Command | None:
+        """Store the rendered text, and return the command to run, if any, because it changed. Raises OSError,
+        ClientError or TemplateError on failure.
         """
 
 
@@ -66,7 +66,7 @@ class FileTarget:
     def config(self) -> TemplateConfig:
         return self._config
 
-    def put(self, text: str, versions: Mapping[str, Version]) -> Command | None:
+    def put(self, text: str, versions: Mapping[str, Offer]) -> Command | None:
         """Write the rendered text to the destination file. Return the template's command for the caller to run if the
         file changed, and None otherwise.
         """
@@ -89,7 +89,7 @@ class VariableTarget:
     def config(self) -> EnvTemplateConfig:
         return self._config
 
-    def put(self, text: str, versions: Mapping[str, Version]) -> None:
+    def put(self, text: str, versions: Mapping[str, Offer]) -> None:
         old = self._supervisor.variables.get(self._config.name, "")
         check_replacement(old.encode(errors="surrogateescape"), text.encode(errors="surrogateescape"))
         self._supervisor.variables[self._config.name] = text

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from .kv_versions import Version, continues, surplus_copies
+from .kv_versions import History, Offer, Version, surplus_copies
 
 _log = logging.getLogger("caveau.agent.template")
 # The agent has no state directory, and another file next to the destination could disturb its reader.
@@ -28,24 +28,27 @@ class RenderedVersions:
                 stored = json.loads(os.getxattr(file, _ATTRIBUTE))
                 self._versions = {path: Version(int(number), float(at)) for path, (number, at) in stored.items()}
 
-    def record(self, versions: Mapping[str, Version], *, is_new_file: bool) -> None:
+    def record(self, offers: Mapping[str, Offer], *, is_new_file: bool) -> None:
+        versions = {path: offer.version for path, offer in offers.items()}
         if versions and (is_new_file or versions != self._versions) and sys.platform == "linux":
             with suppress(OSError):
                 os.setxattr(self._file, _ATTRIBUTE, json.dumps(versions).encode(), follow_symlinks=False)
         self._versions = versions
 
-    def keep_if_lost(self, offered: Mapping[str, Version]) -> None:
-        """Keep the file unless the ``offered`` versions continue its own. Raises OSError."""
-        lost = [path for path, held in self._versions.items() if not continues(held, offered.get(path, held))]
-        if not lost:
+    def keep_if_lost(self, offers: Mapping[str, Offer]) -> None:
+        """Keep the file unless the server's history has its versions. Raises OSError or ClientError."""
+        histories = {path: offers[path].history_of(held) for path, held in self._versions.items() if path in offers}
+        if set(histories.values()) <= {History.SEEN}:
             return
         copy = self._file.with_name(f".{self._file.name}.{time.time_ns()}.old")
         link(self._file, copy)
         self._versions = {}  # If the write fails, its retries need no further copy.
-        _log.warning(
-            "the server no longer has the rendered version of %s, because it was restored from a backup or the secret "
-            "was created anew. The previous file is kept as %s", ", ".join(lost), copy,
-        )  # fmt: skip
+        # An unknown history is no reason for a warning, because every rotation can have one.
+        if lost := [path for path, history in histories.items() if history in (History.LOST, History.RECREATED)]:
+            _log.warning(
+                "the server no longer has the rendered version of %s, because it was restored from a backup or the "
+                "secret was created anew. The previous file is kept as %s", ", ".join(lost), copy,
+            )  # fmt: skip
         pattern = f".{glob.escape(self._file.name)}.{'[0-9]' * 19}.old"
         for surplus in surplus_copies(sorted(self._file.parent.glob(pattern))):
             surplus.unlink()

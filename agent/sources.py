@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,8 +16,8 @@ from ..common.logs.logs import values
 from ..server.config import ConfigError
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination, read_regular_file
-from .held_secret import HeldSecret, SecretNotFound, read_secret
-from .kv_versions import Version, version_of
+from .held_secret import HeldSecret, SecretNotFound, read_secret, read_version
+from .kv_versions import Offer, Version, version_of
 from .lifetimes import (
     TOKEN_REPLACED,
     RenewalPlan,
@@ -132,9 +133,17 @@ class Sources:
             self._entries[key] = self._restore(key) or self._read(key)
         return self._entries[key].value
 
-    def versions(self, keys: set[Key]) -> dict[str, Version]:
+    def versions(self, keys: set[Key]) -> dict[str, Offer]:
         """Return the versions of those of the sources that are secrets in KV version 2, by path."""
-        return {key.path: version for key in keys if key in self._entries and (version := self._entries[key].version)}
+        return {
+            key.path: Offer(version, partial(self._read_version, key.path))
+            for key in keys
+            if key in self._entries and (version := self._entries[key].version)
+        }
+
+    def _read_version(self, path: str, number: int) -> Version:
+        name = path.partition("?")[0]
+        return version_of(read_version(self._client, self.data_path(name), number)[1])
 
     def functions(self, used: set[Key], destination: str = "", sandbox: str = "") -> Mapping[str, Callable[..., Any]]:
         """Return the functions available to a template. The key of every source that they read is added to ``used``."""
@@ -276,7 +285,7 @@ class Sources:
         return HeldSecret.from_response(secret, _to_struct(secret), requested, interval, threshold, is_kv=is_kv)
 
 
-def _write_to_file(versions: Mapping[str, Version], path: str, user: str, group: str, perms: str, *args: str) -> str:
+def _write_to_file(versions: Mapping[str, Offer], path: str, user: str, group: str, perms: str, *args: str) -> str:
     """Implement ``writeToFile``. ``args`` are an optional string of flags ("append", "newline"), then the content."""
     *options, content = args or ("",)
     flags = {flag.strip() for option in options for flag in option.split(",") if flag.strip()}

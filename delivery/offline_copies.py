@@ -64,11 +64,19 @@ class OfflineCopies:
             if not is_seen:
                 self._move_aside(file)
             self._write(file, path, plaintext)
+            for surplus in surplus_copies(self.set_aside_files(path), lambda copy: self._fields_to_keep(copy, path)):
+                surplus.unlink(missing_ok=True)
         if version != self.version(path):
             write_private(self._version_file(path), json.dumps(version).encode())
         for copy in self.set_aside_files(path):  # These values are on the server again.
             if any(reader._has_content(copy, path, plaintext) for reader in self._readers()):
                 copy.unlink(missing_ok=True)
+
+    def _fields_to_keep(self, copy: Path, path: str) -> dict[str, Any]:
+        try:
+            return self.load_set_aside(copy, path)
+        except OSError:  # Its credential may still turn up in a backup of this host.
+            return {"": copy.name}
 
     def _has_content(self, file: Path, path: str, plaintext: bytes) -> bool:
         with suppress(OSError):
@@ -139,8 +147,6 @@ class OfflineCopies:
         number = int(series[-1].suffix[1:]) + 1 if series else 1  # The clock may be wrong during a boot.
         with suppress(FileNotFoundError):  # Another job has just moved it.
             file.replace(self._aside / f"{file.name}.{number:09}")
-        for surplus in surplus_copies(self._series(file)):
-            surplus.unlink(missing_ok=True)
         for directory in (self._aside, self._aside.parent, self._directory):
             sync_path(directory)
 

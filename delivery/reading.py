@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from ..agent.held_secret import SecretNotFound, read_secret
+from ..agent.held_secret import SecretNotFound, read_secret, read_version
+from ..agent.kv_versions import History, Offer, Version, version_of
 from ..cli.commands.kv_mount import lookup_typed_mount
 from ..cli.http.client import Client, normalize_path
 
@@ -51,6 +52,12 @@ def read_fields(client: Client, mount: Mount, path: str) -> Secret:
         problem = "the server returned no fields, because the secret is destroyed or needs an approval"
         raise SecretNotFound(problem, metadata if metadata.get("destroyed") else None)
     return Secret(fields, metadata, response)
+
+
+def history_of(client: Client, mount: Mount, path: str, held: Version, offered: Version) -> History:
+    """Raises ClientError."""
+    offer = Offer(offered, lambda number: version_of(read_version(client, mount.api_path(path), number)[1]))
+    return offer.history_of(held)
 
 
 def denial_advice(machine: str, path: str, mount: Mount | None) -> str:

@@ -11,16 +11,15 @@ from typing import Any, NamedTuple
 
 from ...agent.errors import format_error
 from ...agent.held_secret import HeldSecret, SecretNotFound
-from ...agent.kv_versions import Version, version_of
+from ...agent.kv_versions import History, Version, version_of
 from ...agent.lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED, is_namespace_locked
 from ...cli.errors import CommandError
 from ...cli.http.client import APIError, Client, ClientError
 from ...cli.token_store import TokenStoreError
 from ...common.backoff import Backoff
 from ..offline_copies import OfflineCopies
-from ..reading import Mount, denial_advice, find_mount, read_fields
+from ..reading import Mount, denial_advice, find_mount, history_of, read_fields
 from ..session import RENEWAL_THRESHOLD, LoginDenied, MachineSession, Session
-from ..versions import History, history_of
 
 _log = logging.getLogger("caveau.agent.run")
 _BACKOFF = Backoff(0.25, 60.0)

@@ -16,8 +16,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from ...agent.kv_versions import History
 from ...cli import dotenv, terminal
-from ..versions import History
 from .command_files import compose_inputs, require_trusted_commands
 from .compose import copies
 from .compose.client import Compose

@@ -13,8 +13,8 @@ from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
 
 from ... import __version__
-from ...agent.held_secret import SecretNotFound
-from ...agent.kv_versions import Version, version_of
+from ...agent.held_secret import SecretNotFound, read_version
+from ...agent.kv_versions import History, Version, version_of
 from ...agent.lifetimes import SuspendAwareClock
 from ...cli import terminal
 from ...cli.errors import CommandError
@@ -22,9 +22,8 @@ from ...cli.http.client import APIError, Client, ClientError
 from ...cli.machines.credentials import load_credential
 from ...common.host.files import write_private
 from ..offline_copies import OfflineCopies
-from ..reading import Mount, find_mount, read_fields
+from ..reading import Mount, find_mount, history_of, read_fields
 from ..session import LoginDenied, MachineSession
-from ..versions import History, history_of, read_version
 from .errors import Diagnosis, Outage, ProjectError, Reason
 from .project import CERTIFICATE_FIELDS, FILE_NAME, MAX_NAME_LENGTH, certificate_names
 from .state import State
@@ -132,7 +131,7 @@ class Source:
 
         def read(number: int) -> dict[str, Any]:
             try:
-                return self._call(lambda client: read_version(client, self._mounts[path], path, number))[0]
+                return self._call(lambda client: read_version(client, self._mounts[path].api_path(path), number))[0]
             except ClientError as error:
                 raise ProjectError("other", f"Cannot read {path}: {_one_line(error)}") from None
 

@@ -565,3 +565,20 @@ def test_a_file_is_kept_if_the_server_has_lost_its_version(caveau: Server, home:
     assert render("first") == render("rotated") == []
     caveau.client.delete("secret/metadata/app")
     assert render("older") == render("rotated again") == ["rotated"]
+
+
+@pytest.mark.parametrize("max_versions", [0, 1])
+def test_a_file_is_kept_if_later_writes_hide_that_its_version_is_lost(caveau, home, max_versions):
+    def render(*passwords: str) -> list[str]:
+        for password in passwords:
+            caveau.seed({"secret/app": {"password": password, "user": "ann"}})
+        with home.agent(config):
+            until(lambda: home.read("app") == passwords[-1], ignoring=OSError)
+        return [file.read_text() for file in home.directory.glob(".app.*.old")]
+
+    home.write("app.ctmpl", PASSWORD)
+    config = make_config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')
+    assert render("first") == render("missed", "only copy") == []
+    caveau.client.delete("secret/metadata/app")
+    caveau.client.write_data("secret/metadata/app", data={"max_versions": max_versions})
+    assert render("1", "2", "3", "4") == ["only copy"]
