@@ -26,6 +26,9 @@ LEASES_REMAIN: Final = f"the request was applied and its tokens are revoked, but
 LEASES_MAY_REMAIN: Final = (
     f"the request was applied and its many tokens are revoked, but any leases that they have remain valid: {_HOLD}"
 )
+EARLIER_LEASES_REMAIN: Final = (
+    f"the request was applied, but the leases of tokens that were revoked earlier remain valid: {_HOLD}"
+)
 _MANAGED_ACCOUNTS: Final = frozenset({"static-roles", "static-role", "static-account", "roleset", "library"})
 """Writing one of these can replace the password or the key of an account that the original manages."""
 
@@ -36,6 +39,11 @@ class LeaseOwners:
 
     keys: list[str] = field(default_factory=list)
     is_incomplete: bool = False
+    has_revoked_token: bool = False
+
+    def add(self, keys: Sequence[str]) -> None:
+        self.keys += keys
+        self.has_revoked_token = True
 
 
 _lease_owners: ContextVar[LeaseOwners | None] = ContextVar("lease_owners", default=None)
@@ -56,6 +64,11 @@ def removes_credential(route: Route) -> bool:
     return route.op == "delete" or is_rotation or adopts_account
 
 
+def only_revokes(route: Route) -> bool:
+    """Return whether a route revokes tokens, and also succeeds if an earlier request has already done that."""
+    return route.revokes and (route.op == "delete" or "revoke" in route.template or "delete" in route.template)
+
+
 @contextmanager
 def collecting_lease_owners() -> Iterator[LeaseOwners]:
     """Collect the keys of the tokens with leases that the block revokes, including in the tasks that it starts."""
@@ -63,9 +76,9 @@ def collecting_lease_owners() -> Iterator[LeaseOwners]:
         yield owners
 
 
-def note_lease_owners(view: View, keys: Sequence[str]) -> None:
+def note_revoked_tokens(view: View, lease_owners: Sequence[str]) -> None:
     if (owners := _lease_owners.get()) is not None:
-        on_commit(view, partial(owners.keys.extend, keys))
+        on_commit(view, partial(owners.add, lease_owners))
 
 
 def note_background_revocation() -> None:

@@ -38,7 +38,7 @@ from ...framework.vault_types import compare_request
 from ...storage.transactions.store import Transaction
 from ...storage.transactions.transaction import begin_revocation
 from ..access.approvals.control_group import NeedsApproval
-from ..access.held import collecting_lease_owners, removes_credential
+from ..access.held import collecting_lease_owners, only_revokes, removes_credential
 from ..access.policy import Decision
 from ..access.requests.envelope import is_empty
 from ..access.requests.login_listener import check_own_account, check_served
@@ -452,5 +452,10 @@ async def _execute_during_hold(call: Call, execution: Awaitable[Response | Resta
     """Raise RevocationHeld after the commit if the request has revoked a token whose leases must remain."""
     with collecting_lease_owners() as owners:
         result = await execution
-    await call.tenant.revocations.revoke_held_leases_of(owners)
+    tenant = call.tenant
+    await tenant.revocations.revoke_held_leases_of(owners)
+    if only_revokes(call.route) and not owners.has_revoked_token:
+        # This may repeat a request that has failed above. What it names is gone, so it cannot be told from others.
+        descendants = tenant.routing.tree.children(tenant.namespace, deep=True)
+        await tenant.revocations.check_earlier_leases([tenant.namespace, *descendants])
     return result

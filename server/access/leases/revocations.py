@@ -31,12 +31,13 @@ from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
 from ..held import (
+    EARLIER_LEASES_REMAIN,
     LEASES_MAY_REMAIN,
     LEASES_REMAIN,
     LeaseOwners,
     RevocationHeld,
     note_background_revocation,
-    note_lease_owners,
+    note_revoked_tokens,
 )
 from ..tokens.entry import CUTOFFS
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
@@ -54,6 +55,7 @@ from .leases import LEASE_KIND, Leases, token_leases_prefix
 
 _log = logging.getLogger("caveau.server.revocations")
 _TOKEN_LEASES_KIND, PREFIX_LEASES_KIND = "leases-of", "leases-under"  # kinds of entries in the expiry index
+_REVOKED_TOKENS = "sys/lease/revoked-token/"
 _MAX_SYNC_REVOCATIONS = 500  # tokens of a disabled mount that are deleted before the response is sent
 _HOLD_POLL_SECONDS = 1.0
 _MAX_CONCURRENT_REVOCATIONS = 8  # per request
@@ -116,15 +118,27 @@ class Revocations:
         """Revoke the leases of revoked tokens if no background job will. Raises RevocationHeld if some must remain."""
         if not ((owners.keys or owners.is_incomplete) and await self._is_held()):
             return
-        has_remaining = False
-        for key in owners.keys:
-            async for name in self._token_lease_pointers(key):
-                try:
-                    await self._revoke_by_pointer(name, key, is_expiry=False)
-                except RevocationHeld:
-                    has_remaining = True
+        has_remaining = any([await self._keeps_held_leases(key) for key in owners.keys])
         if has_remaining or owners.is_incomplete:
             raise RevocationHeld(LEASES_REMAIN if has_remaining else LEASES_MAY_REMAIN)
+
+    async def check_earlier_leases(self, namespaces: Sequence[Namespace]) -> None:
+        """Raise RevocationHeld if a revoked token of these namespaces still has a lease in another system."""
+        if await self._is_held():
+            for namespace in namespaces:
+                for key in await self._store.list(namespace.prefix + _REVOKED_TOKENS):
+                    if await self._keeps_held_leases(key):
+                        raise RevocationHeld(EARLIER_LEASES_REMAIN)
+
+    async def _keeps_held_leases(self, token_key: str) -> bool:
+        """Revoke those leases of a revoked token that the hold allows, and return whether any remain."""
+        has_remaining = False
+        async for name in self._token_lease_pointers(token_key):
+            try:
+                await self._revoke_by_pointer(name, token_key, is_expiry=False)
+            except RevocationHeld:
+                has_remaining = True
+        return has_remaining
 
     # On request
 
@@ -524,13 +538,13 @@ async def schedule_token_lease_revocation(
             view.put(_revoked_token_key(key), b"")
     if owners:
         on_commit(view, expiry_index.wakeup.set)
-        if not is_expiry:
-            note_lease_owners(view, owners)
+    if tokens and not is_expiry:
+        note_revoked_tokens(view, owners)
 
 
 def _revoked_token_key(token_key: str) -> str:
     """Return the key that exists while the leases of a token are being revoked, unless the token has merely expired."""
-    return f"{token_namespace_prefix(token_key)}sys/lease/revoked-token/{token_key}"
+    return f"{token_namespace_prefix(token_key)}{_REVOKED_TOKENS}{token_key}"
 
 
 def _can_have_logins(prefix: str) -> bool:

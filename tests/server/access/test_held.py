@@ -67,6 +67,8 @@ async def copy():
 async def test_a_revocation_fails_and_names_the_hold(copy, op, path, data, revokes_token):
     with pytest.raises(InvalidRequest, match=HOLD):
         await copy.call(op, path, data)
+    with pytest.raises(InvalidRequest, match=HOLD):  # A repetition has not revoked anything either.
+        await copy.call(op, path, data)
     assert (copy.engine.users, await alive(copy.server, copy.lease)) == ({}, True)
     assert await copy.server.alive(copy.token) is not revokes_token
     await copy.server.call("delete", "sys/storage/restore-hold")
@@ -108,8 +110,16 @@ async def test_what_exists_only_in_this_server_is_revoked(copy):
     await server.call("update", "sys/leases/revoke", {"lease_id": copy.local_lease, "sync": False})
     token = await server.token(["db"])
     lease = (await server.call("update", "db/inner/web", token=token)).lease_id
-    await server.call("update", "auth/token/revoke", {"token": token})
+    for _ in range(2):
+        await server.call("update", "auth/token/revoke", {"token": token})
     assert [await alive(server, each) for each in (copy.local_lease, lease)] == [False, False]
+
+
+async def test_a_held_lease_does_not_fail_the_revocation_of_another_token(copy):
+    with pytest.raises(InvalidRequest, match=HOLD):
+        await copy.call("update", "auth/token/revoke", {"token": "{token}"})
+    await copy.call("update", "auth/token/revoke", {"token": await copy.server.token(["db"])})
+    await copy.call("update", "identity/entity/id/{entity}", {"name": "renamed"})
 
 
 async def test_offboarding_reports_the_hold(copy):
