@@ -34,7 +34,7 @@ class ControlGroupRoutes(RouteGroup):
 
         request_path is relative to request_namespace, which is a full path, and is empty for the root namespace.
         Only the requester and those who can approve the request see its data. requester_token_invalid is set if the
-        request can no longer run, because the token that sent it has expired or was revoked.
+        request can no longer run, because its token has expired or was revoked, or the requester is disabled.
         """
         entry = await self._wrapping_token(req, p)
         pending = await control_group.load_pending_request(root_view(req), entry)
@@ -42,6 +42,7 @@ class ControlGroupRoutes(RouteGroup):
         may_see_data = await self.control_groups.is_participant(req, entry, pending)
         requester = await self.control_groups.entity_profile(pending, pending.entity_id)
         token = await self.tokens.lookup(root_view(req), pending.token)
+        can_run = await self.control_groups.can_run(root_view(req), pending)
         return {
             "approved": tally.is_approved,
             "request_namespace": pending.namespace,
@@ -53,7 +54,7 @@ class ControlGroupRoutes(RouteGroup):
             "authorizations": [
                 {"entity_id": approval.entity_id, "entity_name": approval.entity_name} for approval in tally.approvals
             ],
-        } | ({} if token else {"requester_token_invalid": True})
+        } | ({} if can_run else {"requester_token_invalid": True})
 
     async def _wrapping_token(self, req: CoreRequest, p: PendingRequestParams) -> TokenEntry:
         """Return the wrapping token of a pending request. Raises InvalidRequest if the accessor is invalid.

@@ -182,6 +182,11 @@ class ControlGroups:
         """Return an entity's profile from the requester's namespace, which is also that of the approvers."""
         return await self._profile(pending.home, entity_id)
 
+    async def can_run(self, view: ReadView, pending: PendingRequest) -> bool:
+        """Return whether the requester's token still works."""
+        requester = await self.entity_profile(pending, pending.entity_id)
+        return not (requester and requester.disabled) and await self._tokens.lookup(view, pending.token) is not None
+
     async def is_participant(self, req: CoreRequest, entry: TokenEntry, pending: PendingRequest) -> bool:
         """Return whether the caller made the request of ``entry`` or can approve it. Others must not see its data."""
         caller = req.caller
@@ -208,8 +213,11 @@ class ControlGroups:
         profile = await self.entity_profile(pending, caller.entity_id)
         if profile is None:
             raise PermissionDenied
-        if await self._tokens.lookup(root_view(req), pending.token) is None:
-            return False, "This approval does not count, because the requester's token has expired or was revoked."
+        if not await self.can_run(root_view(req), pending):
+            return False, (
+                "This approval does not count, because the requester is disabled, or their token has expired or was "
+                "revoked."
+            )
         requesters, problem = await self._requesters(root_view(req), pending), ""
         factors = _satisfied_by(profile, pending, requesters)
         # A stored approval does not record its token, and later counts for every factor of the approver's groups.

@@ -345,6 +345,20 @@ async def test_a_request_whose_token_is_revoked_cannot_be_approved(server, peopl
     assert (await status()).data["requester_token_invalid"]
 
 
+async def test_a_request_cannot_be_approved_while_its_requester_is_disabled(server, people):
+    requester, approver, token, accessor = await people.waiting()
+    entity_id = (await server.call("read", "auth/token/lookup-self", token=requester)).data["entity_id"]
+    await server.call("update", f"identity/entity/id/{entity_id}", {"disabled": True})
+    await assert_not_counted(server, approver, accessor, "requester is disabled")
+    assert (await server.call("update", "sys/control-group/request", {"accessor": accessor})).data[
+        "requester_token_invalid"
+    ]
+    await server.call("update", f"identity/entity/id/{entity_id}", {"disabled": False})
+    await assert_needs_approval(server, token)
+    await authorize(server, approver, accessor)
+    await unwrap(server, token)
+
+
 async def test_the_token_can_do_nothing_else(server, people):
     requester = await people.token("ann")
     for op, path in (("read", "kv-v1/a"), ("read", "cubbyhole/control-group"), ("read", "auth/token/lookup-self")):
