@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
@@ -11,6 +12,7 @@ from typing import Any, NamedTuple
 
 _NEWEST_VALUES = 9
 _MAX_COPIES = 100
+_SEPARATOR = re.compile(rb"[ ,;&@<]+")
 
 
 class Version(NamedTuple):
@@ -58,17 +60,19 @@ class Offer(NamedTuple):
         return self.version if self.version.number <= number else self.read_earlier(number)
 
 
-def _lines_of(file: Path) -> dict[int, bytes]:
-    return dict(enumerate(file.read_bytes().splitlines()))
+def _words_of(file: Path) -> dict[tuple[int, int], bytes]:
+    """The format of a rendered file is unknown, so a value is identified by its line and its place in that."""
+    lines = enumerate(file.read_bytes().splitlines())
+    return {(row, place): word for row, line in lines for place, word in enumerate(_SEPARATOR.split(line))}
 
 
 def surplus_copies(
-    oldest_first: Sequence[Path], fields_of: Callable[[Path], Mapping[Any, Any]] = _lines_of
+    oldest_first: Sequence[Path], fields_of: Callable[[Path], Mapping[Any, Any]] = _words_of
 ) -> list[Path]:
     """Return the copies of replaced values that are beyond the limit. Raises OSError.
 
     The first and the newest copies stay, and so do those with one of the newest values of any field. A field that is
-    rotated often therefore cannot displace the only copy of another one. By default, each line of a file is a field.
+    rotated often therefore cannot displace the only copy of another one.
     """
     if len(oldest_first) <= _NEWEST_VALUES + 1:
         return []

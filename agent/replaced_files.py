@@ -18,11 +18,14 @@ _ATTRIBUTE = "user.caveau.versions"
 
 
 class RenderedVersions:
-    """The versions of the KV secrets in a file, by path. They survive a restart if it can have extended attributes."""
+    """The versions of the KV secrets in a file, by path.
+
+    They survive a restart if the file can have extended attributes. Otherwise they are unknown, which is None.
+    """
 
     def __init__(self, file: Path) -> None:
         self._file = file
-        self._versions: Mapping[str, Version] = {}
+        self._versions: Mapping[str, Version] | None = None
         with suppress(OSError, ValueError, TypeError, AttributeError):
             if sys.platform == "linux":
                 stored = json.loads(os.getxattr(file, _ATTRIBUTE))
@@ -37,7 +40,13 @@ class RenderedVersions:
 
     def keep_if_lost(self, offers: Mapping[str, Offer]) -> None:
         """Keep the file unless the server's history has its versions. Raises OSError or ClientError."""
-        histories = {path: offers[path].history_of(held) for path, held in self._versions.items() if path in offers}
+        if self._versions is None:
+            histories = dict.fromkeys(offers, History.UNKNOWN)
+        else:  # A secret that is no longer offered may be missing from a folder that the template lists.
+            histories = {
+                path: offers[path].history_of(held) if path in offers else History.UNKNOWN
+                for path, held in self._versions.items()
+            }
         if set(histories.values()) <= {History.SEEN}:
             return
         copy = self._file.with_name(f".{self._file.name}.{time.time_ns()}.old")

@@ -12,6 +12,7 @@ import pytest
 from caveau.agent.config import FileTemplateConfig
 from caveau.agent.errors import format_error
 from caveau.agent.files import Destination
+from caveau.agent.kv_versions import Offer, Version
 from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
@@ -582,3 +583,27 @@ def test_a_file_is_kept_if_later_writes_hide_that_its_version_is_lost(caveau, ho
     caveau.client.delete("secret/metadata/app")
     caveau.client.write_data("secret/metadata/app", data={"max_versions": max_versions})
     assert render("1", "2", "3", "4") == ["only copy"]
+
+
+@pytest.mark.parametrize("held", [None, {"kv/gone": Offer(Version(1, 1.0), Version)}])
+def test_a_file_is_kept_if_the_server_does_not_offer_all_that_it_may_have(tmp_path, held):
+    config = FileTemplateConfig(origin="agent.hcl:1", destination=str(tmp_path / "app"))
+    offers = {"kv/app": Offer(Version(1, 1.0), Version)}
+    if held is None:
+        (tmp_path / "app").write_text("only copy")
+    else:
+        Destination(config).write(b"only copy", offers | held)
+    destination = Destination(config)
+    for content in (b"restored", b"another template"):
+        destination.write(content, offers)
+    assert [file.read_text() for file in tmp_path.glob(".app.*.old")] == ["only copy"]
+
+
+@pytest.mark.parametrize("layout", ["PW={}\nTOKEN={}", '{{"PW":"{}","TOKEN":"{}"}}', "db://ann:{}@host?token={}"])
+def test_rotations_of_one_value_in_a_file_do_not_displace_the_only_copy_of_another(tmp_path, layout):
+    destination = Destination(FileTemplateConfig(origin="agent.hcl:1", destination=str(tmp_path / "app")))
+    for number in range(1, 21):
+        offer = Offer(Version(number, number), lambda _: Version())  # as with max_versions=1
+        destination.write(layout.format("lost" if number == 3 else "restored", number).encode(), {"kv/app": offer})
+    kept = [file.read_text() for file in tmp_path.glob(".app.*.old")]
+    assert (len(kept), layout.format("lost", 3) in kept) == (11, True)
