@@ -65,8 +65,8 @@ def removes_credential(route: Route) -> bool:
 
 
 def only_revokes(route: Route) -> bool:
-    """Return whether a route revokes tokens, and also succeeds if an earlier request has already done that."""
-    return route.revokes and (route.op == "delete" or "revoke" in route.template or "delete" in route.template)
+    """Return whether a route that ``revokes`` has no other result, such as a new password or join code."""
+    return route.op == "delete" or "revoke" in route.template or "delete" in route.template
 
 
 @contextmanager

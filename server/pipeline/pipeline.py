@@ -38,7 +38,13 @@ from ...framework.vault_types import compare_request
 from ...storage.transactions.store import Transaction
 from ...storage.transactions.transaction import begin_revocation
 from ..access.approvals.control_group import NeedsApproval
-from ..access.held import collecting_lease_owners, only_revokes, removes_credential
+from ..access.held import (
+    EARLIER_LEASES_REMAIN,
+    RevocationHeld,
+    collecting_lease_owners,
+    only_revokes,
+    removes_credential,
+)
 from ..access.policy import Decision
 from ..access.requests.envelope import is_empty
 from ..access.requests.login_listener import check_own_account, check_served
@@ -454,8 +460,11 @@ async def _execute_during_hold(call: Call, execution: Awaitable[Response | Resta
         result = await execution
     tenant = call.tenant
     await tenant.revocations.revoke_held_leases_of(owners)
-    if only_revokes(call.route) and not owners.has_revoked_token:
-        # This may repeat a request that has failed above. What it names is gone, so it cannot be told from others.
+    if call.route.revokes and not owners.has_revoked_token and isinstance(result, Response):
+        # This may repeat a request that has failed above. Its tokens are gone, so they cannot be told from others.
         descendants = tenant.routing.tree.children(tenant.namespace, deep=True)
-        await tenant.revocations.check_earlier_leases([tenant.namespace, *descendants])
+        if await tenant.revocations.keeps_earlier_leases([tenant.namespace, *descendants]):
+            if only_revokes(call.route):
+                raise RevocationHeld(EARLIER_LEASES_REMAIN)
+            result.warnings = [*result.warnings, EARLIER_LEASES_REMAIN]  # An error would withhold a new credential.
     return result

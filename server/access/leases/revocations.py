@@ -31,7 +31,6 @@ from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
 from ..held import (
-    EARLIER_LEASES_REMAIN,
     LEASES_MAY_REMAIN,
     LEASES_REMAIN,
     LeaseOwners,
@@ -122,13 +121,13 @@ class Revocations:
         if has_remaining or owners.is_incomplete:
             raise RevocationHeld(LEASES_REMAIN if has_remaining else LEASES_MAY_REMAIN)
 
-    async def check_earlier_leases(self, namespaces: Sequence[Namespace]) -> None:
-        """Raise RevocationHeld if a revoked token of these namespaces still has a lease in another system."""
-        if await self._is_held():
-            for namespace in namespaces:
-                for key in await self._store.list(namespace.prefix + _REVOKED_TOKENS):
-                    if await self._keeps_held_leases(key):
-                        raise RevocationHeld(EARLIER_LEASES_REMAIN)
+    async def keeps_earlier_leases(self, namespaces: Sequence[Namespace]) -> bool:
+        """Return whether the hold keeps a lease of a revoked token of these namespaces valid."""
+        for namespace in namespaces if await self._is_held() else ():
+            for key in await self._store.list(namespace.prefix + _REVOKED_TOKENS):
+                if await self._keeps_held_leases(key):
+                    return True
+        return False
 
     async def _keeps_held_leases(self, token_key: str) -> bool:
         """Revoke those leases of a revoked token that the hold allows, and return whether any remain."""

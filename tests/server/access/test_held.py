@@ -122,6 +122,15 @@ async def test_a_held_lease_does_not_fail_the_revocation_of_another_token(copy):
     await copy.call("update", "identity/entity/id/{entity}", {"name": "renamed"})
 
 
+async def test_a_repeated_request_with_another_result_returns_it_and_names_the_hold(copy):
+    reset = "update", "identity/entity/id/{entity}/reset-password", {}
+    with pytest.raises(InvalidRequest, match=HOLD):
+        await copy.call(*reset)
+    response = await copy.call(*reset)
+    assert response.data
+    assert any(HOLD in warning for warning in response.warnings)
+
+
 async def test_offboarding_reports_the_hold(copy):
     report = (await copy.call("update", "identity/entity/id/{entity}/offboard", {})).data
     assert [item["name"] for item in report["not_revoked"] if HOLD in item["reason"]] == [copy.lease]
