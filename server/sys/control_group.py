@@ -34,7 +34,7 @@ class ControlGroupRoutes(RouteGroup):
 
         request_path is relative to request_namespace, which is a full path, and is empty for the root namespace.
         Only the requester and those who can approve the request see its data. requester_token_invalid is set if the
-        request can no longer run, because its token has expired or was revoked, or the requester is disabled.
+        request cannot run, because its token has expired or was revoked, or the requester is disabled.
         """
         entry = await self._wrapping_token(req, p)
         pending = await control_group.load_pending_request(root_view(req), entry)

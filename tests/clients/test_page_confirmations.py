@@ -166,4 +166,4 @@ def test_an_offboarding_names_its_user_and_cannot_be_approved_after_a_logout(chr
     api.write("auth/token/revoke", {"token": token})
     visit(f"approve/{accessor}")
     chromium.wait_for_text("This request deletes the user yuri.")
-    chromium.wait_for_text("This request can no longer run")
+    chromium.wait_for_text("This request cannot run")

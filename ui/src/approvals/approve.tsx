@@ -116,7 +116,7 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
                 ]}
               />
               {request.requester_token_invalid ? (
-                <p>This request can no longer run, because the session that sent it has ended.</p>
+                <p>This request cannot run, because the session that sent it has ended or its user is disabled.</p>
               ) : request.approved && own ? (
                 READ_OPERATIONS.includes(request.request_operation) ? (
                   <p>The request has all required approvals. You can now open the item that you requested.</p>
