@@ -17,18 +17,18 @@ _LIST_SCHEMA: Final = {"type": "object", "properties": {"keys": {"type": "array"
 
 
 def paths(
-    engine: type[Engine], prefix: str, tag: str, only: str | None = None, names: Names | None = None
+    engine: type[Engine], prefix: str, tag: str, only: Sequence[Route] = (), names: Names | None = None
 ) -> dict[str, Any]:
     """Return the OpenAPI path items of ``engine`` mounted at ``prefix``, which has a trailing but no leading slash.
 
-    List paths end in a slash, as in Vault's document. If ``only`` is a path below the mount, only the items that match
-    it are returned. ``names`` supplies the operation IDs.
+    List paths end in a slash, as in Vault's document. With ``only``, just the items of those routes are
+    returned. ``names`` supplies the operation IDs.
     """
     items: dict[str, Any] = {}
     kind: Any = engine  # mypy mistakes the class for an unhashable instance
     names, written = names or Names(), _written_fields(kind)
-    for route in engine.routes:
-        if route.hidden or (only is not None and not route.regex.fullmatch(only)):
+    for route in only or engine.routes:
+        if route.hidden:
             continue
         for path in route.openapi_paths():
             captured = re.findall(r"\{(\w+)\}", path)

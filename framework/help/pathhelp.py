@@ -1,6 +1,7 @@
 """The texts of ``caveau path-help`` and ``?help=1``, derived from an engine's routes."""
 
 import textwrap
+from collections.abc import Sequence
 
 from ..engine import Engine
 from ..routes import Route
@@ -19,11 +20,8 @@ def mount_help(engine: type[Engine]) -> str:
     )
 
 
-def path_help(engine: type[Engine], path: str) -> str | None:
-    """Return the help for one path below the mount, or None if the engine has no such path."""
-    matching = [r for r in engine.routes if r.regex.fullmatch(path)]
-    if not matching:
-        return None
+def path_help(matching: Sequence[Route], path: str) -> str:
+    """Return the help for one path below the mount, given the routes that match it, the most specific first."""
     template, shapes = matching[0].template, matching[0].shapes()
     routes = sorted((r for r in matching if r.shapes() & shapes), key=_rank)
     specs = {spec.key: spec for r in routes for spec in r.params.specs.values()}

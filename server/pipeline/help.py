@@ -5,6 +5,7 @@ import asyncio
 from ... import VAULT_VERSION
 from ...common.errors import MultipleErrors, PermissionDenied, UnsupportedPath
 from ...framework import Response
+from ...framework.routes import Route
 from ...framework.toolkit.hosted import HostedEngine
 from ..access.requests.request import LogicalRequest
 from ..access.wrapping.wrapping import invalid_token_error
@@ -43,16 +44,20 @@ def _build_help(mount: Mount, path: str) -> Response:
     from ...framework.help.pathhelp import mount_help, path_help
     from ..mounts.operation_names import operation_names
 
-    engine = type(mount.engine)
-    text = mount_help(engine) if not path else path_help(engine, path)
-    if text is None:
+    engine, routes = type(mount.engine), _routes_at(mount, path) if path else []
+    if path and not routes:
         raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
-    openapi_paths = openapi.paths(engine, "", mount.entry.tag, path or None, operation_names(mount.entry))
+    text = path_help(routes, path) if path else mount_help(engine)
+    openapi_paths = openapi.paths(engine, "", mount.entry.tag, routes, operation_names(mount.entry))
     document = openapi.document(openapi_paths, VAULT_VERSION)
     return Response(data={"help": text, "see_also": None, "openapi": document}, bare=True)
 
 
 def is_public(mount: Mount, path: str) -> bool:
     """Return whether a path has an unauthenticated operation, so that its existence is public."""
+    return any(not route.auth for route in _routes_at(mount, path))
+
+
+def _routes_at(mount: Mount, path: str) -> list[Route]:
     routes = mount.engine.routes_for(path) if isinstance(mount.engine, GroupedEngine) else mount.engine.routes
-    return any(not route.auth and route.regex.fullmatch(path) for route in routes)
+    return [route for route in routes if route.regex.fullmatch(path)]

@@ -7,7 +7,7 @@ from caveau.framework.engine import Engine
 from caveau.framework.help.openapi import document, paths
 from caveau.framework.help.pathhelp import mount_help, path_help
 from caveau.framework.messages import Request
-from caveau.framework.params import Field, NoParams, Params
+from caveau.framework.params import Field, Params
 from caveau.framework.routes import delete, list_, patch, read, update
 from caveau.framework.wire import SECONDS
 
@@ -136,8 +136,12 @@ def test_help_of_a_mount_lists_its_paths():
     assert "Explain." not in text
 
 
+def help_of(engine, path):
+    return path_help([route for route in engine.routes if route.regex.fullmatch(path)], path)
+
+
 def test_help_of_a_path_names_its_parameters():
-    text = path_help(Keys, "keys/k1")
+    text = help_of(Keys, "keys/k1")
     assert text.startswith("Request:        keys/k1\nMatching Route: keys/{name}\n")
     assert "    period (duration (sec))\n\n        How often.\n" in text
     for words in ("Read a key.\n\nAll of it.", "Write a key.", "Delete a key."):
@@ -145,19 +149,8 @@ def test_help_of_a_path_names_its_parameters():
     assert "Log in." not in text
 
 
-def test_help_of_a_path_that_does_not_exist():
-    class Nothing(Engine):
-        """Nothing."""
-
-        @read("x")
-        async def f(self, req: Request, p: NoParams):
-            """F."""
-
-    assert path_help(Nothing, "y") is None
-
-
 @pytest.mark.parametrize("engine", [KvV1, KvV2, Cubbyhole])
 def test_every_route_has_a_path_help(engine):
     for route in engine.routes:
         path = route.template.replace("[", "").replace("]", "").replace("{path:path}", "some/where")
-        assert route.summary in path_help(engine, path)
+        assert route.summary in help_of(engine, path)
