@@ -1,6 +1,7 @@
 """Keeps a Raft node's damage from its clients: requests wait for the healing, and reads are repeated after it."""
 
 import asyncio
+from math import inf
 from typing import TYPE_CHECKING
 
 from ...common.errors import StorageDamaged, Unavailable
@@ -22,12 +23,13 @@ async def handle_with_failover(
 ) -> Response:
     if healer.is_damaged or healer.local.attempt:
         await _wait_for_healing(healer, server, logical_request)
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + _WAIT_TIMEOUT_SECONDS
+    deadline = inf
     while True:
         try:
             return await role.handle(request, logical_request)
         except StorageDamaged:
+            now = asyncio.get_running_loop().time()
+            deadline = min(deadline, now + _WAIT_TIMEOUT_SECONDS)
             is_read = logical_request.op in READ_OPERATIONS  # Other handlers may have had effects.
             if healer.local.attempt:
                 if not (await healer.local.heal() or is_read):  # another attempt would fail too
@@ -35,10 +37,7 @@ async def handle_with_failover(
                 if not is_read:
                     raise Unavailable("this node has found damage in its storage; try again") from None
             elif not (
-                is_read
-                and not server.node_local_route(logical_request)
-                and loop.time() < deadline
-                and await healer.step_down()
+                is_read and not server.node_local_route(logical_request) and now < deadline and await healer.step_down()
             ):
                 raise
         await asyncio.sleep(_RETRY_SECONDS)

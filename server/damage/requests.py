@@ -1,6 +1,7 @@
 """Lets requests replace a damaged entry, and lets listings skip one. All other requests that read one fail."""
 
 import re
+from collections.abc import Awaitable
 from urllib.parse import unquote
 
 from ...common.errors import DamagedEntry, PermissionDenied
@@ -17,12 +18,16 @@ _IDENTITY_BY_ID = re.compile(r"namespaces/[^/]+/identity/(entity|group|alias|gro
 """A write cannot create these under a given ID, so its second attempt would claim that the ID does not exist."""
 
 
-async def execute_despite_damage(
+def execute_despite_damage(
     execute: Execute, view: View, call: Call, after_commit: list[AfterCommit] | None = None
-) -> Response | Restart:
+) -> Awaitable[Response | Restart]:
     """Execute a request. A listing skips damaged entries, and a request about a damaged entry can replace it."""
     if after_commit is None:
-        return await (_skip_damaged(execute, view, call) if call.request.op in _LISTINGS else execute(view, call))
+        return _skip_damaged(execute, view, call) if call.request.op in _LISTINGS else execute(view, call)
+    return _write(execute, view, call, after_commit)
+
+
+async def _write(execute: Execute, view: View, call: Call, after_commit: list[AfterCommit]) -> Response | Restart:
     try:
         return await execute(view, call, after_commit)
     except DamagedEntry as error:

@@ -163,7 +163,7 @@ class Driver:
     def is_damaged(self) -> bool:
         """Whether this node's state machine is damaged, or its log is incomplete."""
         node_loop = self._supervisor.node_loop
-        return node_loop is not None and (node_loop.raft.damage.state_damaged or node_loop.raft.damage.log_incomplete)
+        return node_loop is not None and (node_loop.raft.damage.found_in_state or node_loop.raft.damage.log_incomplete)
 
     def set_state_damaged(self, is_damaged: bool) -> None:
         """Report whether reads have found damage in the state machine. If so, the node requests a snapshot."""
