@@ -13,9 +13,9 @@ from ..framework.engine import Engine
 from ..framework.messages import Request, Response
 from ..framework.params import Field, Params
 from ..framework.routes import delete, list_, read, update
+from ..framework.toolkit import secret_paths
 from ..framework.toolkit.large_responses import load_for_response
-from .kv import paths
-from .kv.serialization import serialize_data
+from ..framework.toolkit.secret_data import serialize_data
 
 _LEGACY_UNWRAP_WARNINGS = (
     "Reading cubbyhole/response is a deprecated way to unwrap a response. Use sys/wrapping/unwrap, which "
@@ -41,7 +41,7 @@ class Cubbyhole(Engine):
     async def read_entry(self, req: Request, p: EntryPath) -> Response:
         """Read a secret from the calling token's cubbyhole."""
         key = _storage_key(req, p.path)
-        entry = await load_for_response(req, partial(req.storage.get, key)) if paths.is_secret(key) else None
+        entry = await load_for_response(req, partial(req.storage.get, key)) if secret_paths.is_secret(key) else None
         if entry is None:
             raise NotFound
         return Response(
@@ -51,13 +51,13 @@ class Cubbyhole(Engine):
     @list_("{path:path}")
     async def list_entries(self, req: Request, p: EntryPath) -> dict[str, Any]:
         """List the secrets and folders at a path in the calling token's cubbyhole. Folder names end in a slash."""
-        return {"keys": existing(await req.storage.list(_token_prefix(req) + paths.folder_prefix(p.path)))}
+        return {"keys": existing(await req.storage.list(_token_prefix(req) + secret_paths.folder_prefix(p.path)))}
 
     @update("{path:path}", exists="entry_exists")
     async def write_entry(self, req: Request, p: EntryData) -> None:
         """Write a secret to the calling token's cubbyhole. The fields of the request replace the whole secret."""
         if p.path:
-            paths.check_writable(p.path)
+            secret_paths.check_writable(p.path)
         key = _storage_key(req, p.path)
         if not p.extra:
             raise MultipleErrors("missing data fields")
@@ -67,13 +67,13 @@ class Cubbyhole(Engine):
     async def delete_entry(self, req: Request, p: EntryPath) -> None:
         """Delete a secret from the calling token's cubbyhole. It is not an error if the secret does not exist."""
         key = _token_prefix(req) + p.path
-        if paths.is_secret(key):
+        if secret_paths.is_secret(key):
             req.storage.delete(key)
 
     async def entry_exists(self, req: Request, p: EntryPath) -> bool:
         """Return whether the calling token's cubbyhole has a secret at ``p.path``."""
         key = _token_prefix(req) + p.path
-        return paths.is_secret(key) and await req.storage.get(key) is not None
+        return secret_paths.is_secret(key) and await req.storage.get(key) is not None
 
 
 def _is_legacy_unwrap(req: Request, path: str) -> bool:

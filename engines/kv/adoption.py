@@ -14,10 +14,10 @@ from ...framework.batches import in_batches, row_size
 from ...framework.formats.jsontext import loads
 from ...framework.formats.protobuf import Timestamp
 from ...framework.storage import View
+from ...framework.toolkit.secret_paths import is_secret
 from ...framework.wire import whole_seconds
 from . import authors, proto, v1
 from .authors import Author
-from .paths import is_secret
 from .records import Config, Secret, Version, make_version
 from .secrets import CONFIG, metadata_key, version_key
 from .v2 import KvV2

@@ -15,13 +15,13 @@ from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
 from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
+from ...framework.toolkit.secret_data import serialize_data
+from ...framework.toolkit.secret_paths import check_writable
 from ...framework.vault_types import integer_problem
 from ...framework.wire import INT, MAP, Wire
 from .authors import author, prune_authors
-from .paths import check_writable
 from .records import Config, Secret, is_readable, make_version, with_deletion_time
 from .secrets import SecretPath, SecretStore, version_key
-from .serialization import serialize_data
 
 NULLABLE_MAP = Wire("map", MAP.schema, MAP.parse, lambda: None)
 _REBUILT_WARNING = (

@@ -18,9 +18,10 @@ from ...framework.engine import Context
 from ...framework.messages import Request, Response
 from ...framework.routes import delete, list_, read, update
 from ...framework.storage import ReadView, View
+from ...framework.toolkit import secret_paths
 from ...framework.toolkit.intact_reads import IntactView, is_stored
 from ...framework.toolkit.kv_backend import ExportedSecret, noop_handler
-from . import deleted_access, paths, recycle_bin
+from . import deleted_access, recycle_bin
 from .deleted_access import predates_grant
 from .deleted_moves import DeletedMoves
 from .records import Secret, SecretWithHistory, mark_destroyed
@@ -155,7 +156,7 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
 
         This also requires the list capability on the folder under metadata/.
         """
-        caller, folder = req.subrequests(), paths.folder_prefix(p.path)
+        caller, folder = req.subrequests(), secret_paths.folder_prefix(p.path)
 
         async def handle(req: Request, page: FolderParams) -> dict[str, Any]:
             keys = await deleted_access.visible_keys(req.storage, folder, page.after, max(page.limit, 0), caller)
@@ -241,7 +242,9 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
                 await self._remove(req.storage, retained)
 
         await caller.send("delete", self.metadata_path(p.path), handler=purge)
-        if not records and await deleted_access.is_visible_folder(req.storage, paths.folder_prefix(p.path), caller):
+        if not records and await deleted_access.is_visible_folder(
+            req.storage, secret_paths.folder_prefix(p.path), caller
+        ):
             raise InvalidRequest(f"{p.path} is a folder of deleted secrets: list it, and purge each secret in it")
         if covered == records:
             return None

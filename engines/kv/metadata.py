@@ -15,10 +15,11 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, list_, patch, read, scan, update
 from ...framework.storage import View
+from ...framework.toolkit import secret_paths
 from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
 from ...framework.vault_types import no_problem
 from ...framework.wire import STRING
-from . import paths, reminders
+from . import reminders
 from .data import NULLABLE_MAP, merge_patch
 from .deleted import DeletedRoutes
 from .records import Config, Secret, is_deleted
@@ -57,7 +58,7 @@ class MetadataRoutes(DeletedRoutes):
     @update("metadata/{path:path}", exists="existing")
     async def write_metadata(self, req: Request, p: SecretSettings) -> Response | None:
         """Update the settings of a secret, which need not have any data yet. Omitted settings keep their values."""
-        paths.check_writable(p.path)
+        secret_paths.check_writable(p.path)
         return await self._apply_settings(req, p, await self.load_for_update(req.storage, p.path))
 
     @patch("metadata/{path:path}")
@@ -66,7 +67,7 @@ class MetadataRoutes(DeletedRoutes):
 
         Null resets a setting, or removes a key from custom_metadata.
         """
-        paths.check_writable(p.path)
+        secret_paths.check_writable(p.path)
         secret = await self.load_for_update(req.storage, p.path)
         if secret is None:
             return Response(status=404, body=b"")
@@ -123,7 +124,7 @@ class MetadataRoutes(DeletedRoutes):
 
     async def _list(self, req: Request, p: ListParams) -> list[str]:
         """Return one page of the keys in a folder, applying ``exclude_deleted``. Raises NotFound if it is empty."""
-        folder, after, limit = paths.folder_prefix(p.path), p.after, max(p.limit, 0)
+        folder, after, limit = secret_paths.folder_prefix(p.path), p.after, max(p.limit, 0)
         keys = page = await self.children(req.storage, folder, after, limit)
         if p.exclude_deleted:
             keys = await self._exclude_deleted(req, folder, page)
@@ -137,8 +138,8 @@ class MetadataRoutes(DeletedRoutes):
 
     async def _scan(self, req: Request, p: ListParams) -> list[str]:
         """Return the paths of all secrets below a folder, recursively, applying ``exclude_deleted``."""
-        folder = paths.folder_prefix(p.path)
-        keys = await paths.scan(req.storage, *self.folder_keys(folder))
+        folder = secret_paths.folder_prefix(p.path)
+        keys = await secret_paths.scan(req.storage, *self.folder_keys(folder))
         return await self._exclude_deleted(req, folder, keys) if p.exclude_deleted else keys
 
     async def _exclude_deleted(self, req: Request, folder: str, keys: list[str]) -> list[str]:
@@ -159,7 +160,7 @@ class MetadataRoutes(DeletedRoutes):
             await waiting
         details, yielder = dict[str, Any](), CooperativeYield()
         for key in keys:
-            secret = await self.load_secret(req.storage, paths.folder_prefix(p.path) + key)
+            secret = await self.load_secret(req.storage, secret_paths.folder_prefix(p.path) + key)
             # Encode each entry now, because encoding them all in one orjson call would block the event loop. Copy the
             # result, which holds a buffer of 4 KiB.
             details[key] = orjson.Fragment(bytes(memoryview(dumps(secret.describe())))) if secret else {}

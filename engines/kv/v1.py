@@ -21,14 +21,14 @@ from ...framework.params import Field, Params
 from ...framework.repair import RepairRules
 from ...framework.routes import delete, list_, read, scan, update
 from ...framework.storage import ReadView, View
+from ...framework.toolkit import secret_paths
 from ...framework.toolkit.intact_reads import get_intact, is_stored
 from ...framework.toolkit.kv_backend import ExportedSecret, KvBackend
 from ...framework.toolkit.large_responses import load_for_response
+from ...framework.toolkit.secret_data import serialize_data
 from ...framework.wire import parse_duration
-from . import paths
 from .records import Secret, SecretWithHistory, is_readable
 from .search_cache import SearchTextCache
-from .serialization import serialize_data
 
 PREFIX, UPGRADED = "v1/", "upgraded"
 _DEFAULT_TTL_SECONDS = 2764800  # seconds; 32 days, Vault's own default
@@ -70,7 +70,7 @@ class KvV1(KvBackend):
         lease) field, or the default of the mount. The secret does not expire.
         """
         load = partial(req.storage.get, PREFIX + p.path)
-        entry = await load_for_response(req, load) if paths.is_secret(p.path) else None
+        entry = await load_for_response(req, load) if secret_paths.is_secret(p.path) else None
         if entry is None:
             raise NotFound
         hint, _, data = entry.partition(b"\n")
@@ -79,12 +79,12 @@ class KvV1(KvBackend):
     @list_("{path:path}")
     async def list_secrets(self, req: Request, p: SecretPath) -> dict[str, Any]:
         """List the secrets and folders in a folder. Folders end in a slash."""
-        return {"keys": existing(await req.storage.list(PREFIX + paths.folder_prefix(p.path)))}
+        return {"keys": existing(await req.storage.list(PREFIX + secret_paths.folder_prefix(p.path)))}
 
     @scan("{path:path}")
     async def scan_secrets(self, req: Request, p: SecretPath) -> dict[str, Any]:
         """List all secrets below a folder, at any depth."""
-        keys = await paths.scan(req.storage, PREFIX + paths.folder_prefix(p.path))
+        keys = await secret_paths.scan(req.storage, PREFIX + secret_paths.folder_prefix(p.path))
         return {"keys": keys} if keys else {}
 
     @update("{path:path}", exists="secret_exists")
@@ -95,7 +95,7 @@ class KvV1(KvBackend):
         """
         if not p.path:
             raise InvalidRequest("missing path")
-        paths.check_writable(p.path)
+        secret_paths.check_writable(p.path)
         if not p.extra:
             raise InvalidRequest("missing data fields")
         await _check_not_upgraded(req.storage)
@@ -107,7 +107,7 @@ class KvV1(KvBackend):
     @delete("{path:path}")
     async def delete_secret(self, req: Request, p: SecretPath) -> None:
         """Delete a secret. It is not an error if the secret does not exist."""
-        if paths.is_secret(p.path):
+        if secret_paths.is_secret(p.path):
             await _check_not_upgraded(req.storage)
             req.storage.delete(PREFIX + p.path)
             req.notify("kv-v1/delete")
@@ -133,7 +133,7 @@ class KvV1(KvBackend):
     @override
     async def has_secret(self, storage: ReadView, name: str) -> bool:
         # A write replaces the whole secret, so it does not need the old value to be intact.
-        return paths.is_secret(name) and await is_stored(storage, PREFIX + name)
+        return secret_paths.is_secret(name) and await is_stored(storage, PREFIX + name)
 
     @override
     async def searchable_logins(self, storage: ReadView, name: str) -> str:

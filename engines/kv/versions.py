@@ -9,10 +9,10 @@ from ...common.errors import InvalidRequest
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update
+from ...framework.toolkit.secret_paths import check_writable
 from ...framework.wire import COMMA_INTS
 from .authors import Author, author
 from .deleted import DeletedRoutes
-from .paths import check_writable
 from .records import Secret, Version, is_readable, mark_destroyed, unpack_version, with_deletion_time
 from .secrets import SecretPath, version_key
 

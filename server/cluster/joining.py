@@ -2,54 +2,41 @@
 
 import asyncio
 import logging
-import socket
-import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from http.client import RemoteDisconnected
-from typing import Any
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
 
-import orjson
 from cryptography.hazmat.primitives import serialization
 
 from ...common.clock import rfc3339
 from ...common.errors import CaveauError, InvalidRequest, StoreError
-from ...common.trust import client_context, load_certificate_chain
-from ...framework.clients.http_client import TransportError
-from ...framework.clients.stdlib_http_client import StdlibHttpClient
 from ...framework.concurrency import tasks
 from ...framework.formats.base64text import decode
-from ...framework.formats.jsontext import parse_object
 from ...framework.stored_record import stored_fields
 from ...framework.tls.certificates import new_key
 from ...storage.encryption.barrier import KEYRING
 from ...storage.raft.disk_id import derive_disk_id, save_disk_id
 from ...storage.seals import WrongSealKey
 from ...storage.seals.shamir import ShamirSeal
-from ..config import join_address
 from ..seal.root_key import WrongShares
 from ..seal.shares import ShareConfig
 from ..seal.unseal import PendingJoin, SealCore
 from . import proof
 from .certificates import MAX_CLOCK_SKEW, Credentials
 from .local_node import LocalNode
-from .proof import JoinRequest
+from .proof import JoinRejected, JoinRequest
 from .settings import JoinTarget
+
+if TYPE_CHECKING:
+    from .join_client import JoinClient
 
 _log = logging.getLogger(__name__)
 
 _RETRY_INTERVAL_SECONDS = 2.0
-_MAX_RESPONSE_BYTES = 64 << 10
-_REQUEST_TIMEOUT_SECONDS = 15.0
 _CONTACT_TIMEOUT_SECONDS = 15.0
 
 _Unsealer = Callable[[SealCore], Awaitable[object]]
-
-
-class JoinRejected(StoreError):
-    """The cluster rejected this node. The message says what to do."""
-
-    status = 400
 
 
 class Joiner:
@@ -83,10 +70,13 @@ class Joiner:
         Raises WrongShares immediately. If all nodes fail, raises the most informative error: a rejection by the cluster
         takes precedence over errors such as a target that is not in any cluster, which may be this node itself.
         """
+        await asyncio.to_thread(import_module, ".join_client", __package__)  # a member needs no HTTP client
+        from .join_client import resolve_target
+
         best_error: CaveauError | None = None
         for target in targets:
             try:
-                clients = await _resolve_target(target)
+                clients = await resolve_target(target)
             except StoreError as error:
                 best_error = best_error or error
                 continue
@@ -262,83 +252,3 @@ class Joiner:
         )
         if self._seal.pending_join is not None:
             _log.info("this node has found a cluster and will join it once unsealed")
-
-
-class JoinClient:
-    """An API client for a node that may be the leader. ``name`` is the TLS server name, if it differs from the URL's
-    host.
-    """
-
-    def __init__(self, url: str, target: JoinTarget, name: str = "") -> None:
-        self.url = url.rstrip("/")
-        self._target = target
-        self._name = target.leader_tls_servername or name
-
-    async def call(self, path: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
-        """POST to a path under ``sys/storage/raft/`` and return the response data. Raises StoreError that names the
-        node.
-        """
-        try:
-            async with asyncio.timeout(_REQUEST_TIMEOUT_SECONDS):
-                tls = (
-                    await asyncio.to_thread(_create_tls_context, self._target)
-                    if self.url.startswith("https:")
-                    else None
-                )
-                client = StdlibHttpClient(tls or "", server_name=self._name, proxies=False, short_wildcards=True)
-                response = await client.request(
-                    "POST",
-                    f"{self.url}/v1/sys/storage/raft/{path}",
-                    headers={"Content-Type": "application/json"},
-                    body=orjson.dumps(body),
-                    timeout=_REQUEST_TIMEOUT_SECONDS,
-                    max_body_bytes=_MAX_RESPONSE_BYTES,
-                    retries=None,
-                )
-        except TransportError as error:
-            raise StoreError(f"{self.url}: {_describe_error(error.cause or error)}") from None
-        except (OSError, ValueError) as error:
-            raise StoreError(f"{self.url}: {_describe_error(error)}") from None
-        payload = parse_object(response.body) or {}
-        if response.status != 200:
-            reasons = payload.get("errors") or [f"status {response.status}"]
-            error_type = JoinRejected if response.status == JoinRejected.status else StoreError
-            raise error_type(f"{self.url}: {'; '.join(map(str, reasons))}")
-        data = payload.get("data")
-        return data if isinstance(data, dict) else {}
-
-
-def _describe_error(error: Exception) -> str:
-    """Describe a connection error, with a hint about what may be wrong with the address."""
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return f"failed to verify its certificate ({error.verify_message}): check that leader_ca_cert is the issuing CA"
-    if isinstance(error, ssl.SSLError):
-        return f"no TLS connection ({error.reason or error}): if the server uses plain HTTP, use http://"
-    if isinstance(error, TimeoutError) and not error.errno:
-        return "timed out"
-    if isinstance(error, RemoteDisconnected):
-        return "no HTTP response: use the node's API address, not its cluster address"
-    return getattr(error, "strerror", None) or str(error)
-
-
-def _create_tls_context(target: JoinTarget) -> ssl.SSLContext:
-    context = client_context(target.leader_ca_cert)
-    if target.leader_client_cert:
-        load_certificate_chain(context, f"{target.leader_client_cert}\n{target.leader_client_key}\n".encode())
-    return context
-
-
-async def _resolve_target(target: JoinTarget) -> list[JoinClient]:
-    """Return a client for the target's address, or one for each address of its DNS name."""
-    if target.leader_api_addr:
-        return [JoinClient(target.leader_api_addr, target)]
-    loop = asyncio.get_running_loop()
-    try:
-        addresses = await loop.getaddrinfo(target.auto_join, target.auto_join_port, type=socket.SOCK_STREAM)
-    except OSError as error:
-        raise StoreError(f"auto_join: {target.auto_join}: {error.strerror}") from None
-    hosts = dict.fromkeys(str(address[0]) for *_, address in addresses)
-    return [
-        JoinClient(f"{target.auto_join_scheme}://{join_address(host, target.auto_join_port)}", target, target.auto_join)
-        for host in hosts
-    ]

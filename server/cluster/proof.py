@@ -10,7 +10,7 @@ from typing import Annotated
 
 import orjson
 
-from ...common.errors import InvalidRequest
+from ...common.errors import InvalidRequest, StoreError
 from ...common.records import record_class
 from ...framework import Field
 from ...framework.formats.base64text import encode_urlsafe
@@ -21,6 +21,12 @@ TOKEN_ID_BYTES = 9
 """Length of the name in a join token, in bytes; the rest is the secret."""
 SECRET_BYTES = 32
 """Length of a secret, in bytes."""
+
+
+class JoinRejected(StoreError):
+    """The cluster rejected this node. The message says what to do."""
+
+    status = 400
 
 
 @record_class(frozen=True, slots=True)

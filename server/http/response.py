@@ -39,12 +39,6 @@ _COMMON_HEADERS = (
 )
 """The headers of every response. A response's own headers of the same name replace them."""
 _JSON_CONTENT_TYPE = "Content-Type: application/json\r\n"
-_PHRASES = {status.value: status.phrase for status in HTTPStatus}
-_HEADS = {
-    status: f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\n{_JSON_CONTENT_TYPE}{_COMMON_HEADERS}"
-    for status in range(200, 600)  # callers of sys/health can choose any status
-}
-_HEADS[101] = f"HTTP/1.1 101 {_PHRASES[101]}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n{_COMMON_HEADERS}"
 _COMMON_HEADER_NAMES = frozenset(
     line.partition(":")[0].lower() for line in (_JSON_CONTENT_TYPE + _COMMON_HEADERS).splitlines()
 )
@@ -134,7 +128,7 @@ class HttpResponse:
         """Serialize the status line and headers. ``framing`` holds the header lines that delimit the body."""
         if self.keep_alive is None:
             self.keep_alive = request.keep_alive
-        head, headers, listener = _HEADS[self.status], self.headers, request.protocol.listener
+        head, headers, listener = _head(self.status), self.headers, request.protocol.listener
         if listener.custom_response_headers:
             headers = _with_configured_hsts(headers, listener.response_headers(self.status))
         if headers:
@@ -224,6 +218,13 @@ class StreamingResponse(HttpResponse):
         except TimeoutError:
             transport.abort()
             raise ConnectionResetError("timed out waiting for the client to read the response") from None
+
+
+@lru_cache(64)
+def _head(status: int) -> str:
+    phrase = HTTPStatus(status).phrase if status in HTTPStatus else ""  # callers of sys/health can choose any status
+    headers = "Connection: Upgrade\r\nUpgrade: websocket\r\n" if status == 101 else _JSON_CONTENT_TYPE
+    return f"HTTP/1.1 {status} {phrase}\r\n{headers}{_COMMON_HEADERS}"
 
 
 @lru_cache(1)

@@ -29,9 +29,11 @@ _NO_CLUSTER = {
     "performance_standby_last_remote_wal": 0,
 }
 
+type _OptionalNode = ClusterNode | None  # As a field's annotation, this would load ``ast.unparse`` at every start.
+
 
 class LeaderRoutes(RouteGroup):
-    ha: ClusterNode | None
+    ha: _OptionalNode
     role: Role
     storage_type: str
     is_sealed: Callable[[], bool]

@@ -54,6 +54,7 @@ from ..sqlite_file.table import (
     build_insert,
     connect,
     copy_error,
+    file_uri,
     sqlite_store_error,
 )
 from ..sqlite_file.wal import wal_path
@@ -459,7 +460,7 @@ def _daemon_connection(path: Path) -> aiosqlite.Connection:
     connections: list[aiosqlite.Connection] = []
     # Flash can destroy the whole block that it is writing. With psow=0, SQLite pads each commit in the WAL, so that the
     # next one does not share a block with it: https://sqlite.org/psow.html.
-    uri = f"{path.absolute().as_uri()}?psow=0"
+    uri = f"{file_uri(path)}?psow=0"
     creator = Thread(
         target=lambda: connections.append(aiosqlite.connect(uri, uri=True, isolation_level=None, cached_statements=24)),
         daemon=True,

@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 from itertools import chain
 from pathlib import Path
 from threading import Lock
+from urllib.parse import quote
 
 from ...common.errors import DamagedFile, StoreError
 from ..physical.listing import key_range, prefix_end
@@ -76,9 +77,14 @@ _MESSAGES_BY_ERROR = {
 }
 
 
+def file_uri(path: Path) -> str:
+    """Like ``Path.as_uri``, which would load the standard library's HTTP client and mail parser: a megabyte."""
+    return f"file://{quote(bytes(path.absolute()))}"
+
+
 def connect(path: Path) -> sqlite3.Connection:
     """Open a read-only connection. Other threads may use it too, one at a time."""
-    uri = f"{path.absolute().as_uri()}?mode=rw"  # a missing file must not be created
+    uri = f"{file_uri(path)}?mode=rw"  # a missing file must not be created
     reader = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
     reader.execute("PRAGMA query_only = ON")
     reader.execute(CACHE_SIZE_PRAGMA)

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ...common.host.paths import exists
+from .table import file_uri
 
 PAGE_BYTES = 4096
 """SQLite's default, which every store uses."""
@@ -87,7 +88,7 @@ def read_only(database: Path, *, with_wal: bool = True) -> Iterator[sqlite3.Conn
     # on a read-only disk, it fails with "locking protocol" for a WAL of which a power cut has left only the header.
     has_frames = with_wal and has_wal(database) and wal_path(database).stat().st_size > _WAL_HEADER_BYTES
     try:
-        with closing(_connect(f"{database.absolute().as_uri()}?mode=ro&immutable={int(not has_frames)}")) as connection:
+        with closing(_connect(f"{file_uri(database)}?mode=ro&immutable={int(not has_frames)}")) as connection:
             connection.text_factory = lambda text: text.decode(errors="replace")
             yield connection
     finally:

@@ -25,7 +25,7 @@ from caveau.lab.simulation.hosts import SYNC_SECONDS
 from caveau.lab.simulation.loop import SimulatedLoop
 from caveau.lab.simulation.worker import SimulatedWorker, Stopwatch
 from caveau.server.audit import channel
-from caveau.server.cluster import joining, request_forwarder
+from caveau.server.cluster import join_client, request_forwarder
 from caveau.server.http.connection import Connection
 from caveau.storage.raft import node_storage
 from caveau.storage.raft.driver import Driver
@@ -193,7 +193,7 @@ class Simulation:
         patch.setattr(node_storage, "Worker", self.create_worker)
         patch.setattr(node_storage.NodeStorage, "_recover", recover_without_blocking)
         patch.setenv("CAVEAU_TRY_SETTINGS", "none")  # some trials use blocking sockets
-        patch.setattr(joining, "StdlibHttpClient", _JoinClient)
+        patch.setattr(join_client, "StdlibHttpClient", _JoinClient)
         patch.setattr(channel, "threading", SimpleNamespace(Thread=_AuditThread))
 
 

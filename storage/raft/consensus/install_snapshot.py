@@ -46,6 +46,8 @@ this size. Beyond it, the follower will need another snapshot."""
 MAX_STALL_SECONDS = 60.0
 """A follower that stores nothing for this long is not catching up. Its hung disk must not fill that of the leader."""
 
+type _Digest = hashlib._Hash  # only type checkers have this name
+
 
 @record_class(slots=True)
 class _OutgoingSnapshot:
@@ -61,7 +63,7 @@ class _OutgoingSnapshot:
     retry_at: float = inf
     expires_at: float = inf  # finite while the follower is disconnected
     reading: bool = False  # a thread is reading that chunk
-    digest: hashlib._Hash = field(default_factory=hashlib.sha256)
+    digest: _Digest = field(default_factory=hashlib.sha256)
     hashed_bytes: int = 0
 
     def resize_chunks(self, now: float, round_trip_seconds: float) -> None:
@@ -266,7 +268,7 @@ class _IncomingSnapshot:
     sink: SnapshotSink
     next_offset: int = 0
     expires_at: float = inf
-    digest: hashlib._Hash = field(default_factory=hashlib.sha256)
+    digest: _Digest = field(default_factory=hashlib.sha256)
 
 
 class SnapshotReceiver:

@@ -343,7 +343,7 @@ async def test_a_folder_does_not_show_the_metadata_of_the_secret_of_its_name(kv2
 @pytest.mark.parametrize(("op", "path", "least"), [("list", "detailed-metadata/f", 10), ("scan", "metadata", 20)])
 async def test_long_listing_yields_to_other_requests(kv2, monkeypatch, op, path, least):
     monkeypatch.setattr(cooperative_yield, "_TIME_SLICE_SECONDS", 0.0)
-    monkeypatch.setattr("caveau.engines.kv.paths._KEYS_PER_STEP", 1)
+    monkeypatch.setattr("caveau.framework.toolkit.secret_paths._KEYS_PER_STEP", 1)
     for number in range(20):
         await kv2("update", f"data/f/{number}", data={})
         await kv2("update", f"data/{number}/a", data={})

@@ -9,7 +9,8 @@ import pytest
 from caveau.common.errors import InvalidRequest, StoreError
 from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
-from caveau.server.cluster.joining import JoinClient, Joiner
+from caveau.server.cluster.join_client import JoinClient
+from caveau.server.cluster.joining import Joiner
 from caveau.server.cluster.settings import JoinTarget
 from caveau.tests.support.problems import appears, clears
 

@@ -40,6 +40,11 @@ def test_a_sealed_server_imports_neither_namespaces_nor_identity():
     assert not {"caveau.server.identity", "caveau.server.namespaces.tenant"}.intersection(imported)
 
 
+def test_a_raft_member_imports_no_http_client():
+    script = "import sys, caveau.server.cluster.cluster, caveau.server.cluster.store; print(*sys.modules)"
+    assert "http.client" not in subprocess.check_output([sys.executable, "-c", script], text=True).split()
+
+
 def test_the_fork_server_imports_what_every_worker_needs():
     script = "import sys, caveau.server.process.workers.worker; print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", script], text=True).split()

@@ -53,6 +53,13 @@ async def test_survives_reopening(tmp_path: Path) -> None:
     assert sorted(await asyncio.to_thread(os.listdir, tmp_path)) == ["vault.db", "vault.db.lock"]
 
 
+async def test_a_path_may_contain_the_syntax_of_a_uri(tmp_path: Path) -> None:
+    directory = tmp_path / "é a?mode=ro#b%41"
+    await asyncio.to_thread(directory.mkdir)
+    await test_survives_reopening(directory)
+    assert await asyncio.to_thread(os.listdir, tmp_path) == [directory.name]
+
+
 async def test_only_the_owner_can_read_the_files(tmp_path: Path) -> None:
     previous = os.umask(0)
     try:

@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from ...framework.formats import jsonpieces
-from ...framework.formats.jsontext import dumps_as_sent
-from ...framework.messages import Request
+from ..formats import jsonpieces
+from ..formats.jsontext import dumps_as_sent
+from ..messages import Request
 
 
 async def serialize_data(req: Request, data: Any) -> bytes:

@@ -5,8 +5,8 @@ from collections import defaultdict
 from itertools import batched, chain
 
 from ...common.errors import InvalidRequest
-from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.storage import View, merge_listings
+from ..concurrency.cooperative_yield import CooperativeYield
+from ..storage import View, merge_listings
 
 _KEYS_PER_STEP = 2000
 _LAST_CHARACTER = chr(sys.maxunicode)
