@@ -17,8 +17,9 @@ from .kv import print_write_response
 from .kv_mount import MOUNT, locate, read_fields
 from .kv_warnings import can_warn, read_after_write, warn_about_changes
 
-# As in pa$sword or $2y$10$salt. A reference rarely follows a letter or a digit, unless it has braces.
-_LITERAL_DOLLAR = re.compile(r"[^\W_]\$[A-Za-z_]")
+# As in pa$SWORD, $2y$10$salt or $ecret. Without braces, a reference rarely follows a letter or a digit, and its name
+# is in upper case.
+_LITERAL_DOLLAR = re.compile(r"[^\W_]\$[A-Za-z_]|\$(?:[A-Z_][A-Z0-9_]*)?[a-z]")
 
 
 def import_(run: Invocation) -> int:

@@ -53,7 +53,8 @@ def test_an_exported_secret_is_imported_unchanged_after_it_was_deleted(caveau, p
 
 def test_nothing_is_stored_or_printed_if_part_of_it_would_be_wrong(caveau, path):
     caveau("kv", "put", path, "A=1", "my name=2")
-    for text, problem in (("A=2\nB=pa$sword", "$ in B as a reference"), ("# empty", "has no variables")):
+    passwords = [(f"A=2\nB={value}", "$ in B as a reference") for value in ("pa$SWORD", "$ecret", "!$Ecret")]
+    for text, problem in (*passwords, ("# empty", "has no variables")):
         result = caveau("kv", "import", "-replace", path, "-", stdin=text)
         assert (result.code, problem in result.err) == (1, True)
     assert caveau("kv", "get", "-field=A", path).out == "1"
