@@ -1,4 +1,4 @@
-"""Dataclasses that are fast to define and to instantiate. docs/development/internals.md gives the gain.
+"""Dataclasses that are fast to define and to instantiate.
 
 The standard library compiles up to six methods for each class. Here it compiles only ``__init__``, and all classes
 share the other methods.
