@@ -13,7 +13,7 @@ from ..common.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
 from .kv_versions import Offer
-from .replaced_files import RenderedVersions, link
+from .replaced_files import RenderedVersions
 from .template import TemplateError
 
 _DEFAULT_MODE = 0o644
@@ -44,9 +44,10 @@ class Destination:
         except ValueError as error:
             raise ConfigError(f"{config.origin}: {error}") from None
 
-    def write(self, content: bytes, versions: Mapping[str, Offer]) -> bool:
+    def write(self, content: bytes, versions: Mapping[str, Offer], *, is_partial: bool = False) -> bool:
         """Write the file, unless it has this content already. Returns whether its content or owner has changed. Raises
-        OSError, ClientError or TemplateError. ``versions`` are those of the KV secrets in the content."""
+        OSError, ClientError or TemplateError. ``versions`` are those of the KV secrets in the content, or with
+        ``is_partial``, those that the template has read so far."""
         path, mode, user, group = self._path, self._config.perms, self._user, self._group
         try:
             old_stat = path.stat()
@@ -60,7 +61,7 @@ class Destination:
                 self._versions.record(versions, is_new_file=False)
                 return False
             if content_changed:
-                self._versions.keep_if_lost(versions)
+                self._versions.keep_if_lost(old_content, versions, is_partial=is_partial)
             if self._config.backup and content_changed:
                 self._back_up()
             mode = mode or stat.S_IMODE(old_stat.st_mode)
@@ -80,7 +81,7 @@ class Destination:
         backup = self._path.with_name(f"{self._path.name}.bak")
         with contextlib.suppress(FileNotFoundError):
             backup.unlink()
-        link(self._path, backup)
+        _link(self._path, backup)
 
 
 def read_regular_file(path: Path) -> bytes:
@@ -102,3 +103,11 @@ def _inspect(path: Path) -> tuple[os.stat_result, set[int]]:
     """Return ``path.lstat()``, and the other users who own links to directories that lead there."""
     with open_directory(path.parent) as (directory, link_owners):
         return os.lstat(path.name, dir_fd=directory), link_owners
+
+
+def _link(file: Path, copy: Path) -> None:
+    """Give a file a second name, under which it keeps its content and permissions when it is replaced."""
+    if os.link in os.supports_follow_symlinks:  # the target of a link must stay in its own directory
+        os.link(file, copy, follow_symlinks=False)
+    else:
+        os.link(file, copy)

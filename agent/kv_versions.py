@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 _NEWEST_VALUES = 9
 _MAX_COPIES = 100
-_SEPARATOR = re.compile(rb"[ ,;&@<]+")
+_SEPARATOR = re.compile(rb"[ \t,:;&@<|]+")
 
 
 class Version(NamedTuple):

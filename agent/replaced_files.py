@@ -4,12 +4,14 @@ import glob
 import json
 import logging
 import os
+import stat
 import sys
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from ..common.host.files import write_private
 from .kv_versions import History, Offer, Version, surplus_copies
 
 _log = logging.getLogger("caveau.agent.template")
@@ -18,14 +20,11 @@ _ATTRIBUTE = "user.caveau.versions"
 
 
 class RenderedVersions:
-    """The versions of the KV secrets in a file, by path.
-
-    They survive a restart if the file can have extended attributes. Otherwise they are unknown, which is None.
-    """
+    """The versions of the KV secrets in a file, by path. They survive a restart if it can have extended attributes."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
-        self._versions: Mapping[str, Version] | None = None
+        self._versions: Mapping[str, Version] = {}
         with suppress(OSError, ValueError, TypeError, AttributeError):
             if sys.platform == "linux":
                 stored = json.loads(os.getxattr(file, _ATTRIBUTE))
@@ -34,23 +33,25 @@ class RenderedVersions:
     def record(self, offers: Mapping[str, Offer], *, is_new_file: bool) -> None:
         versions = {path: offer.version for path, offer in offers.items()}
         if versions and (is_new_file or versions != self._versions) and sys.platform == "linux":
-            with suppress(OSError):
-                os.setxattr(self._file, _ATTRIBUTE, json.dumps(versions).encode(), follow_symlinks=False)
+            with suppress(OSError), _writable(self._file) as descriptor:
+                os.setxattr(descriptor, _ATTRIBUTE, json.dumps(versions).encode())
         self._versions = versions
 
-    def keep_if_lost(self, offers: Mapping[str, Offer]) -> None:
-        """Keep the file unless the server's history has its versions. Raises OSError or ClientError."""
-        if self._versions is None:
-            histories = dict.fromkeys(offers, History.UNKNOWN)
-        else:  # A secret that is no longer offered may be missing from a folder that the template lists.
-            histories = {
-                path: offers[path].history_of(held) if path in offers else History.UNKNOWN
-                for path, held in self._versions.items()
-            }
+    def keep_if_lost(self, content: bytes, offers: Mapping[str, Offer], *, is_partial: bool) -> None:
+        """Keep the file's ``content`` unless the server's history has its versions. Raises OSError or ClientError.
+
+        A secret that is no longer offered may be missing from a folder that the template lists. If ``is_partial``, the
+        template is still running, and may just not have read it yet.
+        """
+        histories = {
+            path: offers[path].history_of(held) if path in offers else History.UNKNOWN
+            for path, held in self._versions.items()
+            if path in offers or not is_partial
+        }
         if set(histories.values()) <= {History.SEEN}:
             return
         copy = self._file.with_name(f".{self._file.name}.{time.time_ns()}.old")
-        link(self._file, copy)
+        write_private(copy, content)
         self._versions = {}  # If the write fails, its retries need no further copy.
         # An unknown history is no reason for a warning, because every rotation can have one.
         if lost := [path for path, history in histories.items() if history in (History.LOST, History.RECREATED)]:
@@ -63,9 +64,13 @@ class RenderedVersions:
             surplus.unlink()
 
 
-def link(file: Path, copy: Path) -> None:
-    """Give a file a second name, under which it keeps its content and permissions when it is replaced."""
-    if os.link in os.supports_follow_symlinks:  # the target of a link must stay in its own directory
-        os.link(file, copy, follow_symlinks=False)
-    else:
-        os.link(file, copy)
+@contextmanager
+def _writable(file: Path) -> Iterator[int]:
+    """Yield a descriptor. Even the owner can set an attribute only while the file's mode allows writing."""
+    with ExitStack() as cleanup:
+        descriptor = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+        cleanup.callback(os.close, descriptor)
+        if not (mode := stat.S_IMODE(os.fstat(descriptor).st_mode)) & stat.S_IWUSR:
+            os.fchmod(descriptor, mode | stat.S_IWUSR)
+            cleanup.callback(os.fchmod, descriptor, mode)
+        yield descriptor

@@ -298,7 +298,7 @@ def _write_to_file(versions: Mapping[str, Offer], path: str, user: str, group: s
         config = FileTemplateConfig(
             origin="writeToFile", destination=path, user=user, group=group, perms=MODE.parse(perms)
         )
-        Destination(config).write(text.encode(errors="surrogateescape"), versions)
+        Destination(config).write(text.encode(errors="surrogateescape"), versions, is_partial=True)
     except ConfigError as error:  # its message already starts with the origin
         raise TemplateError(str(error)) from None
     except ValueError as error:

@@ -5,6 +5,7 @@ import json
 import os
 import stat
 import subprocess
+import sys
 import time
 from dataclasses import replace
 
@@ -585,21 +586,27 @@ def test_a_file_is_kept_if_later_writes_hide_that_its_version_is_lost(caveau, ho
     assert render("1", "2", "3", "4") == ["only copy"]
 
 
-@pytest.mark.parametrize("held", [None, {"kv/gone": Offer(Version(1, 1.0), Version)}])
-def test_a_file_is_kept_if_the_server_does_not_offer_all_that_it_may_have(tmp_path, held):
-    config = FileTemplateConfig(origin="agent.hcl:1", destination=str(tmp_path / "app"))
-    offers = {"kv/app": Offer(Version(1, 1.0), Version)}
-    if held is None:
-        (tmp_path / "app").write_text("only copy")
-    else:
-        Destination(config).write(b"only copy", offers | held)
-    destination = Destination(config)
-    for content in (b"restored", b"another template"):
-        destination.write(content, offers)
-    assert [file.read_text() for file in tmp_path.glob(".app.*.old")] == ["only copy"]
+@pytest.mark.skipif(sys.platform != "linux", reason="needs extended attributes")
+@pytest.mark.parametrize("is_partial", [False, True])
+def test_a_file_is_kept_privately_if_one_of_its_secrets_is_no_longer_offered(tmp_path, monkeypatch, is_partial):
+    def setxattr_as_owner(file, *arguments, setxattr=os.setxattr):  # Root needs no permission.
+        assert os.stat(file).st_mode & 0o200
+        setxattr(file, *arguments)
+
+    monkeypatch.setattr(os, "setxattr", setxattr_as_owner)
+    file = tmp_path / "app"
+    file.write_text("a placeholder")
+    config = FileTemplateConfig(origin="agent.hcl:1", destination=str(file), perms=0o444)
+    Destination(config).write(b"only copy", {"kv/app": Offer(Version(1, 1.0), Version)})
+    assert file.stat().st_mode & 0o777 == 0o444
+    Destination(config).write(b"an empty folder", {}, is_partial=is_partial)
+    kept = [(copy.read_text(), copy.stat().st_mode & 0o777) for copy in tmp_path.glob(".app.*.old")]
+    assert kept == ([] if is_partial else [("only copy", 0o600)])
 
 
-@pytest.mark.parametrize("layout", ["PW={}\nTOKEN={}", '{{"PW":"{}","TOKEN":"{}"}}', "db://ann:{}@host?token={}"])
+@pytest.mark.parametrize(
+    "layout", ["PW={}\nTOKEN={}", '{{"PW":"{}","TOKEN":"{}"}}', "db://ann:{}@host?token={}", "{}:{}"]
+)
 def test_rotations_of_one_value_in_a_file_do_not_displace_the_only_copy_of_another(tmp_path, layout):
     destination = Destination(FileTemplateConfig(origin="agent.hcl:1", destination=str(tmp_path / "app")))
     for number in range(1, 21):
