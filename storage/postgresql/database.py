@@ -109,9 +109,9 @@ class Database:
             connection = await self.open_session()
             try:
                 # A single string is a single transaction. If several servers start together, one of them creates the
-                # tables.
+                # tables. The error of the others depends on when they notice: it can also be about a table's row type.
                 await connection.execute("; ".join(self.statements))
-            except asyncpg.UniqueViolationError, asyncpg.DuplicateTableError:
+            except asyncpg.UniqueViolationError, asyncpg.DuplicateTableError, asyncpg.DuplicateObjectError:
                 _log.info("another server has just created the tables")
             finally:
                 connection.terminate()
