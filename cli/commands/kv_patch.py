@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import Any
 
 from ..command import ONE, Arity, Command
@@ -58,7 +59,7 @@ def _patch_or_rewrite(run: Invocation, path: str, data: dict[str, Any]) -> Secre
         try:
             return run.echoing_client.patch(path, {"data": data, "options": _cas_option(run)})
         except APIError as e:
-            if e.status == 404 and not run.hint:
+            if e.status == 404 and not run.hint and sys.stderr.isatty():  # Scripts get the same output as from Vault.
                 run.hint = 'A patch needs an existing secret. Check the path, or create it with "caveau kv put".'
             if e.status not in (403, 405):
                 raise
