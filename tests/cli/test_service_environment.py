@@ -21,12 +21,13 @@ _FILES = {
 
 
 def test_a_command_in_a_sandbox_continues_without_the_variables(tmp_path):
-    validate = sys.executable, "-m", "caveau", "operator", "validate-config", "-config=/etc/caveau/caveau.hcl"
+    diagnose = sys.executable, "-m", "caveau", "operator", "diagnose", "-config=/etc/caveau/caveau.hcl"
     sandbox = "systemd-run", "--wait", "--pipe", "--property=ProtectSystem=strict"
+    found, missing = "success ] Check Autounseal", "KEY is not in the environment"
     with Machine(tmp_path / "machine") as machine:
         for path, text in _FILES.items():
             machine.run("install", "-D", "/dev/stdin", path, text=text)
         machine.run("systemctl", "daemon-reload")
-        assert "success" in machine.run(*validate)
-        assert "KEY is not in the environment" in machine.run(*sandbox, *validate, check=False)
-        assert "success" in machine.run(*sandbox, f"--setenv=KEY={'ab' * 32}", *validate)
+        assert found in machine.run(*diagnose, check=False)
+        assert missing in machine.run(*sandbox, *diagnose, check=False)
+        assert found in machine.run(*sandbox, f"--setenv=KEY={'ab' * 32}", *diagnose, check=False)

@@ -51,6 +51,9 @@ HARMLESS = {
     "It proves the current factor, or chooses a key that the caller would otherwise receive": {
         "identity/mfa/method/totp/*": "code confirm current_code current_passkey key"
     },
+    "The policies must also allow the resulting member_entity_ids": {
+        "identity/group*": "add_member_entity_ids remove_member_entity_ids"
+    },
     "It only turns a warning into an error": {"identity/entity*": "unique_email", "identity/persona*": "unique_email"},
     "It only keeps the old key shares valid for longer": {"sys/rekey*": "verify_delivery"},
     "It shapes the caller's own result": {

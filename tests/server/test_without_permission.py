@@ -74,6 +74,8 @@ def random_policy(rng: random.Random, paths: list[str]) -> str:
         parts = [part if not index or rng.random() < 0.7 else "+" for index, part in enumerate(path.split("/"))]
         start = path[: rng.randint(len(path) // 2, len(path))]
         rule = rng.choice((path, "/".join(parts), f"{start}*", "/".join(parts[:-1]) + "/*"))
+        if rule.startswith("sys/") and rule.endswith("+/"):
+            continue  # It decides only some operations on a mount's path, and one list cannot say which have sudo.
         words = ("create", "read", "update", "patch", "delete", "list", "sudo")
         rules[rule] = ["deny"] if rng.random() < 0.1 else rng.sample(words, rng.randint(2, len(words)))
     rules["sys/capabilities-self"] = ["update"]
