@@ -31,6 +31,7 @@ class RouteGroup(Engine):
     @override
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
+        cls.__doc__ = cls.__doc__ or cls.__name__  # otherwise it is generated from the signature, which takes long
         dataclass(cls, kw_only=True, eq=False, repr=False)
 
     def __post_init__(self) -> None:

@@ -29,11 +29,9 @@ _NO_CLUSTER = {
     "performance_standby_last_remote_wal": 0,
 }
 
-type _OptionalNode = ClusterNode | None  # As a field's annotation, this would load ``ast.unparse`` at every start.
-
 
 class LeaderRoutes(RouteGroup):
-    ha: _OptionalNode
+    ha: ClusterNode | None
     role: Role
     storage_type: str
     is_sealed: Callable[[], bool]
