@@ -225,8 +225,9 @@ def test_reading_a_folder_suggests_listing_it(caveau, api, path, monkeypatch):
 def test_a_command_that_has_no_effect_says_so(caveau, api, path, monkeypatch):
     store(api, f"{path}/a", pw="1")
     assert "none of the secrets in the folder" in caveau("kv", "delete", f"{path}/").err
-    assert "caveau kv put" in caveau("kv", "patch", f"{path}/b", "pw=2").err
     assert not caveau("kv", "delete", f"{path}/a").err
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True, raising=False)
+    assert "caveau kv put" in caveau("kv", "patch", f"{path}/b", "pw=2").err
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True, raising=False)
     codes = [caveau("kv", "undelete", f"-versions={number}", f"{path}/a").code for number in (1, 2)]
     assert codes == [0, 2]
