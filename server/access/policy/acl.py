@@ -289,7 +289,7 @@ class ACL:
             for op in ("create", "update", "patch", "delete"):
                 capabilities.discard(op)
                 if (merged := self._find_rule(op, path, names)) is not None and op in merged.rule.capabilities:
-                    capabilities.add(op)
+                    capabilities |= merged.rule.capabilities & {op, "sudo"}
         return sorted(capabilities - {"deny"}) or ["deny"]
 
     def may_subscribe(self, path: str, event_type: str, *, names: Sequence[PathName] = (), sudo: bool = False) -> bool:

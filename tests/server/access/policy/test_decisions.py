@@ -219,6 +219,13 @@ def test_a_rule_for_any_spelling_of_a_name_applies():
     ]
 
 
+def test_capabilities_include_sudo_from_a_rule_that_applies_only_to_deletion():
+    compiled, names = acl(rule("u/+/", "delete sudo")), [PathName(1, 0, lambda name: name.strip("/"))]
+    assert compiled.decide("delete", "u/cy", route(sudo=True), names=names).allowed
+    assert compiled.capabilities("u/cy", names) == ["delete", "sudo"]
+    assert acl(rule("u/+/", "update sudo")).capabilities("u/cy", names) == ["deny"]
+
+
 def test_a_more_specific_rule_for_a_similar_path_can_only_deny():
     compiled = acl(
         rule("u/*", "read list scan") + rule("u/Ann", "deny") + rule("u/Bob", "deny") + rule("u/bob", "read")
