@@ -100,3 +100,22 @@ async def test_a_description_reveals_only_the_mounts_that_the_caller_could_find_
     assert "has no effect" in await problem(rule("sys/policies/acl/p", "update"))
     with pytest.raises(PermissionDenied):
         await problem(rule("kv-v2/*", "read"))
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        rule("*", "read", "list"),
+        rule("*", "read", "update", settings='control_group = { factor "f" { identity { group_names = ["g"] } } }'),
+    ],
+)
+async def test_a_rule_for_all_paths_neither_denies_a_description_nor_delays_it(server, rules):
+    await server.policy("caller", rules)
+    (described,) = (await describe(server, rule("kv-v1/a", "read"), await server.token(["caller"])))["rules"]
+    assert described["description"] == "Can read kv-v1/a."
+
+
+@pytest.mark.parametrize("token", ["", "hvs.unknown"])
+async def test_a_description_needs_a_valid_token(server, token):
+    with pytest.raises(PermissionDenied):
+        await describe(server, rule("kv-v1/a", "read"), token)

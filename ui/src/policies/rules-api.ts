@@ -1,7 +1,7 @@
 // The server describes a policy's rules, because only it knows which requests they match.
 
 import { useEffect, useState } from "preact/hooks";
-import { ApprovalRequiredError, nullOnStatus, post } from "../api";
+import { nullOnStatus, post } from "../api";
 import { type Query, useQuery } from "../components/use-query";
 
 const TYPING_PAUSE_MS = 300;
@@ -14,18 +14,10 @@ export interface DescribedRule {
   problem: string;
 }
 
-/**
- * Describe the rules of a policy that need not be saved. Null if the text is not a valid policy, or if the description
- * would need an approval of its own.
- */
+/** Describe the rules of a policy that need not be saved. Null if the text is not a valid policy. */
 export async function describeRules(name: string, policy: string): Promise<DescribedRule[] | null> {
   const request = post<{ rules: DescribedRule[] }>("sys/internal/acl/describe", { name, policy });
-  try {
-    return (await nullOnStatus(request, 400))?.rules ?? null;
-  } catch (error) {
-    if (error instanceof ApprovalRequiredError) return null;
-    throw error;
-  }
+  return (await nullOnStatus(request, 400))?.rules ?? null;
 }
 
 /** Like `describeRules`, for a text that the user is typing. */
