@@ -101,6 +101,10 @@ class Declaration:
     """With ``any_token``: the route manages only the caller's own account, so a rule for a parent path blocks it only
     with ``deny``.
     """
+    only_explains: bool = False
+    """With ``any_token``: the route changes nothing and shows no more than the caller can find out anyway, so a rule
+    with a wildcard applies to it only with ``deny``.
+    """
     login_listener: bool = False
     """A login listener, which may face the internet, serves the route too. Only for logins of people, the caller's own
     account, and the endpoints of OIDC: even with a root token, it must reveal and change nothing else.

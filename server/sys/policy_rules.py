@@ -14,10 +14,9 @@ from ..access.policy import Policy
 from ..access.policy.parse import Rule, parse_policy
 from ..access.policy.paths import can_match_prefix
 from ..access.requests.request import CoreRequest
-from ..access.wrapping.wrapping import invalid_token_error
+from ..access.requests.subrequests import Subrequests
 from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup
-from ..namespaces.inspector import Inspector
 from .rule_descriptions import describe_rule
 
 _WILDCARD = re.compile(r"\*|(?:^|/)\+|\{\{")
@@ -36,36 +35,38 @@ class DescribeParams(Params):
 
 class PolicyRuleRoutes(RouteGroup):
     routing: Routing
-    inspector: Inspector
 
-    # As for sys/internal/ui/mounts, no rule applies to this path. One for * would deny a reader or demand an approval.
-    @update("internal/acl/describe", writes=False, auth=False, in_namespaces=True, node="any", not_in_vault=True)
+    @update(
+        "internal/acl/describe",
+        writes=False,
+        any_token=True,
+        only_explains=True,
+        in_namespaces=True,
+        node="any",
+        not_in_vault=True,
+    )
     async def describe_policy(self, req: CoreRequest, p: DescribeParams) -> dict[str, Any]:
         """Describe each rule of a policy in words, without saving it.
 
-        The caller needs a token with a capability under sys/policies/acl/. A rule has a problem if it does not match
-        the paths that it seems to name. Rules are compared with the mounts that the caller can see, or with all mounts
-        if the caller may write the named policy.
+        The caller must have a capability under sys/policies/acl/. A rule has a problem if it does not match the paths
+        that it seems to name. Rules are compared with the mounts that the caller can see, or with all mounts if the
+        caller may write the named policy.
         """
-        if (token := req.token) is None:
-            raise invalid_token_error(req.logical_request)
-        acl, namespace = await self.inspector.token_acl(token), self.routing.acl_path(token, "")
-        if not acl.grants_under(namespace + _POLICIES_PATH):
+        if not self._grants_under(req, _POLICIES_PATH):
             raise PermissionDenied(hint=f"this request requires a capability under {_POLICIES_PATH}")
         policy = await asyncio.get_running_loop().run_in_executor(_PARSER, parse_policy, p.name, p.policy)
         # The warnings of the write would reveal the same about any mount.
-        target = await self.inspector.resolve(req, _POLICIES_PATH + p.name, "update")
-        write = acl.decide(
-            "update", namespace + target.path, target.route, names=target.names, data={"policy": p.policy}
-        )
-        sees_all_mounts = target.route is not None and write.allowed and write.control is None
+        sees_all_mounts = Subrequests(req).may("update", _POLICIES_PATH + p.name, {"policy": p.policy})
         rules, yielder = list[dict[str, Any]](), CooperativeYield()
         for rule in policy.rules:
             await yielder.maybe_yield()
             mount = _mount_of(self.routing.router, rule.path)
-            is_visible = mount is not None and (sees_all_mounts or acl.grants_under(namespace + mount.point))
+            is_visible = mount is not None and (sees_all_mounts or self._grants_under(req, mount.point))
             rules.append(_format_rule(rule, mount if is_visible else None))
         return {"rules": rules}
+
+    def _grants_under(self, req: CoreRequest, path: str) -> bool:
+        return req.permissions.grants_under(self.routing.acl_path(req.caller, path))
 
 
 async def rules_without_effect(router: Router, policy: Policy) -> list[str]:

@@ -32,7 +32,6 @@ AUTH_METHODS = tuple(plugins.installed("auth"))
 SIMILAR = r".*(invitation/accept .+|cel/login|azure/login|gcp/login|POST sys/rekey/init|GET pki/ocsp/.*)"
 """The seeds that only the ``long`` tests use, because other seeds reach most of their parsers."""
 EXEMPT = {
-    r"sys/internal/acl/describe": "It denies a caller without a token before it parses the policy.",
     r"auth/(ldap|okta|radius)/.*": "They parse nothing, and pass a name and a password to an external service.",
     r"sys/storage/raft/join": "It connects to the address that it is given, and works only on an uninitialized node.",
     r"sys/init": "It works once, and parses PGP keys as sys/rekey/init does.",

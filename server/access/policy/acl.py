@@ -25,6 +25,7 @@ _MAX_CACHED_PATH_LENGTH: Final = 256
 _ROOT: Final = Decision(allowed=True, root=True, sudo=True, policies=("root",))
 _NO_RULE: Final = Decision(allowed=False, reason="no rule for this path")
 _UNKNOWN: Final = Decision(allowed=False, reason="unknown operation")
+_WRITES: Final = frozenset({"create", "update", "patch", "delete"})
 _CAPABILITY_ORDER: Final = ("create", "delete", "list", "read", "sudo", "update", "patch", "scan", "recover",
                         "subscribe", "deny")  # fmt: skip
 
@@ -212,18 +213,15 @@ class ACL:
         return _apply_route_settings(decision, route)
 
     def _is_unrelated(self, merged: MergedRule | None, op: str, path: str, route: Route) -> bool:
-        """Return whether a rule matches a route for the caller's own account only by accident.
+        """Return whether a rule matches a route that needs no rule only by accident.
 
-        These routes need no rule, so one that grants something else on a parent, such as ``read`` on ``identity/*``,
-        must not take them away. A ``deny`` does, and so does a rule that is written for ``self``.
+        A rule that grants something else on a parent, such as ``read`` on ``identity/*``, must not take away the
+        routes for the caller's own account. A ``deny`` does, and so does a rule that is written for ``self``.
         """
-        return (
-            merged is not None
-            and route.own_account
-            and "/self" not in merged.path
-            and op not in merged.rule.capabilities
-            and self.deny_rules().find(path) is None
-        )
+        if merged is None:
+            return False
+        grants_other = route.own_account and "/self" not in merged.path and op not in merged.rule.capabilities
+        return (grants_other or (route.only_explains and merged.path != path)) and self.deny_rules().find(path) is None
 
     def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[MergedRule | None]:
         """Find the rules for paths that another system may treat as the same, although the server does not.
@@ -284,13 +282,17 @@ class ACL:
             return ["root"]
         is_directory = path[-1:] == "/"
         merged = self._find_rule("list" if is_directory else "read", path, names)
-        capabilities = set() if merged is None else set(merged.rule.capabilities)
+        parts = [frozenset[str]() if merged is None else merged.rule.capabilities - {"deny"}]
         if names and not is_directory:  # a rule with a trailing slash applies to some operations only
-            for op in ("create", "update", "patch", "delete"):
-                capabilities.discard(op)
-                if (merged := self._find_rule(op, path, names)) is not None and op in merged.rule.capabilities:
-                    capabilities |= merged.rule.capabilities & {op, "sudo"}
-        return sorted(capabilities - {"deny"}) or ["deny"]
+            parts[0] -= _WRITES
+            parts += [
+                merged.rule.capabilities & {op, "sudo"}
+                for op in _WRITES
+                if (merged := self._find_rule(op, path, names)) is not None and op in merged.rule.capabilities
+            ]
+        # The list cannot say to which operations sudo applies, so it must apply to all of them.
+        lacks_sudo = any(part and "sudo" not in part for part in parts)
+        return sorted({name for part in parts for name in part if name != "sudo" or not lacks_sudo}) or ["deny"]
 
     def may_subscribe(self, path: str, event_type: str, *, names: Sequence[PathName] = (), sudo: bool = False) -> bool:
         """Return whether the token may receive events of this type for ``path``. With ``sudo``, it also needs sudo.

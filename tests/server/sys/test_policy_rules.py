@@ -115,7 +115,15 @@ async def test_a_rule_for_all_paths_neither_denies_a_description_nor_delays_it(s
     assert described["description"] == "Can read kv-v1/a."
 
 
-@pytest.mark.parametrize("token", ["", "hvs.unknown"])
-async def test_a_description_needs_a_valid_token(server, token):
+@pytest.mark.parametrize(
+    "restriction",
+    [
+        rule("sys/internal/*", "deny"),
+        rule("sys/internal/acl/describe", "deny"),
+        rule("sys/internal/acl/describe", "read"),
+    ],
+)
+async def test_a_denial_or_a_rule_for_the_path_itself_applies_to_a_description(server, restriction):
+    await server.policy("caller", rule("*", "read", "update") + restriction)
     with pytest.raises(PermissionDenied):
-        await describe(server, rule("kv-v1/a", "read"), token)
+        await describe(server, rule("kv-v1/a", "read"), await server.token(["caller"]))

@@ -23,7 +23,9 @@ class Role(Params):
 
 
 def route(**flags):
-    return SimpleNamespace(**{"params": Role, "sudo": False, "any_token": False, "own_account": False} | flags)
+    return SimpleNamespace(
+        **{"params": Role, "sudo": False, "any_token": False, "own_account": False, "only_explains": False} | flags
+    )
 
 
 def rule(path, capabilities, settings=""):
@@ -224,6 +226,16 @@ def test_capabilities_include_sudo_from_a_rule_that_applies_only_to_deletion():
     assert compiled.decide("delete", "u/cy", route(sudo=True), names=names).allowed
     assert compiled.capabilities("u/cy", names) == ["delete", "sudo"]
     assert acl(rule("u/+/", "update sudo")).capabilities("u/cy", names) == ["deny"]
+
+
+@pytest.mark.parametrize("op", ["read", "delete"])
+def test_capabilities_omit_sudo_if_a_listed_operation_lacks_it(op):
+    compiled, names = (
+        acl(rule("u/+/", f"{op} sudo") + rule("u*", "update")),
+        [PathName(1, 0, lambda name: name.strip("/"))],
+    )
+    assert not compiled.decide("update", "u/cy", route(sudo=True), names=names).allowed
+    assert compiled.capabilities("u/cy", names) == [op, "update"]
 
 
 def test_a_more_specific_rule_for_a_similar_path_can_only_deny():
