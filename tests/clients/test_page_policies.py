@@ -1,6 +1,11 @@
 """The policy editor of the web UI."""
 
+from dataclasses import replace
+
 import pytest
+from caveau.tests.support.api import Api
+
+from .conftest import log_in
 
 pytestmark = pytest.mark.slow
 
@@ -35,3 +40,23 @@ def test_an_effective_denial_is_saved_without_a_question_or_warning(page, client
     page.click("Save")
     page.wait_for_text("All changes saved.")
     assert page.warnings == ""
+
+
+@pytest.mark.parametrize(
+    "restriction",
+    [
+        'capabilities = ["deny"]',
+        'capabilities = ["update"] control_group { factor "f" { identity { group_names = ["g"] } } }',
+    ],
+    ids=["denied", "held"],
+)
+def test_a_policy_is_saved_although_its_description_is_restricted(chromium, page_server, client, name, restriction):
+    rules = f'path "sys/policies/acl/*" {{ policy = "write" }} path "sys/internal/acl/describe" {{ {restriction} }}'
+    client.sys.create_or_update_acl_policy(f"{name}-author", rules)
+    token = Api(page_server).log_in(name, token_policies=f"{name}-author")["client_token"]
+    log_in(chromium, replace(page_server, token=token))
+    chromium.run("location.hash = arguments[0]", f"#/policies/{name}")
+    chromium.fill("Rules", _deny("secret/data/a"))
+    chromium.click("Save")
+    chromium.wait_for_text("All changes saved.")
+    assert client.sys.read_acl_policy(name)["data"]["policy"] == _deny("secret/data/a")

@@ -220,8 +220,14 @@ class ACL:
         """
         if merged is None:
             return False
-        grants_other = route.own_account and "/self" not in merged.path and op not in merged.rule.capabilities
-        return (grants_other or (route.only_explains and merged.path != path)) and self.deny_rules().find(path) is None
+        if route.only_explains:
+            return merged.path != path and merged.grants_anything()
+        return (
+            route.own_account
+            and "/self" not in merged.path
+            and op not in merged.rule.capabilities
+            and self.deny_rules().find(path) is None
+        )
 
     def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[MergedRule | None]:
         """Find the rules for paths that another system may treat as the same, although the server does not.

@@ -106,6 +106,7 @@ async def test_a_description_reveals_only_the_mounts_that_the_caller_could_find_
     "rules",
     [
         rule("*", "read", "list"),
+        rule("*", "deny") + rule("sys/*", "read"),
         rule("*", "read", "update", settings='control_group = { factor "f" { identity { group_names = ["g"] } } }'),
     ],
 )

@@ -15,7 +15,7 @@ import { PolicyHolders } from "./holders";
 import { NewRuleForm } from "./new-rule";
 import { PolicySummary } from "./policy-summary";
 import { takeRuleHighlight } from "./rule-highlight";
-import { type DescribedRule, describeRules } from "./rules-api";
+import { type DescribedRule, describeIfAllowed } from "./rules-api";
 
 const EXAMPLE_POLICY = 'path "secret/data/my-app/*" {\n  capabilities = ["read"]\n}\n';
 
@@ -69,7 +69,7 @@ export function PolicyEditor({ name, stored, mayDelete }: Props): JSX.Element {
     setSavedText(draft);
   };
   const submit = async (): Promise<void> => {
-    const rules = (await describeRules(name, draft)) ?? []; // Saving an invalid policy reports its error.
+    const rules = (await describeIfAllowed(name, draft)) ?? []; // Saving an invalid policy reports its error.
     const ineffective = rules.filter(({ capabilities, problem }) => problem && capabilities.includes("deny"));
     if (ineffective.length) setDenials(ineffective);
     else await save();

@@ -1,7 +1,7 @@
 // The server describes a policy's rules, because only it knows which requests they match.
 
 import { useEffect, useState } from "preact/hooks";
-import { nullOnStatus, post } from "../api";
+import { ApprovalRequiredError, nullIfDenied, nullOnStatus, post } from "../api";
 import { type Query, useQuery } from "../components/use-query";
 
 const TYPING_PAUSE_MS = 300;
@@ -15,9 +15,19 @@ export interface DescribedRule {
 }
 
 /** Describe the rules of a policy that need not be saved. Null if the text is not a valid policy. */
-export async function describeRules(name: string, policy: string): Promise<DescribedRule[] | null> {
+async function describeRules(name: string, policy: string): Promise<DescribedRule[] | null> {
   const request = post<{ rules: DescribedRule[] }>("sys/internal/acl/describe", { name, policy });
   return (await nullOnStatus(request, 400))?.rules ?? null;
+}
+
+/** Like `describeRules`, and also null if a rule restricts descriptions, which must not keep a user from saving. */
+export async function describeIfAllowed(name: string, policy: string): Promise<DescribedRule[] | null> {
+  try {
+    return await nullIfDenied(describeRules(name, policy));
+  } catch (error) {
+    if (error instanceof ApprovalRequiredError) return null;
+    throw error;
+  }
 }
 
 /** Like `describeRules`, for a text that the user is typing. */

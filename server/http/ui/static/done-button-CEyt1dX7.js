@@ -1,1 +1,0 @@
-import{R as e,on as t,un as n}from"./index-CUerVgxT.js";function r({href:r=n(e)}){return t(`p`,{children:t(`a`,{class:`button main`,href:r,children:`Done`})})}export{r as t};

@@ -1,0 +1,1 @@
+import{R as e,on as t,un as n}from"./index-Bhf-Pwz8.js";function r({href:r=n(e)}){return t(`p`,{children:t(`a`,{class:`button main`,href:r,children:`Done`})})}export{r as t};

@@ -1,1 +1,0 @@
-import{An as e,on as t}from"./index-CUerVgxT.js";function n(){return t(`p`,{class:`quiet`,children:[e.hasPastedToken?`These credentials are revoked when your token expires or is revoked.`:`Logging out revokes these credentials.`,` `,`An application should get its own, with its own login.`]})}export{n as t};
