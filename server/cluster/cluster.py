@@ -10,7 +10,7 @@ from typing import Any, Protocol, override
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from ...common.clock import Clock, rfc3339
-from ...common.errors import CaveauError, InvalidRequest, Sealed, Unavailable
+from ...common.errors import CaveauError, CorruptEntry, InvalidRequest, Sealed, Unavailable
 from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
 from ...framework.problems import Problems
@@ -424,8 +424,16 @@ class Cluster(ClusterNode):
                 await self.run_maintenance()
                 job.clear()
             except Exception as error:
+                if isinstance(error, CorruptEntry) and not await self._is_damaged(error.key):
+                    continue
                 is_routine = isinstance(error, CaveauError)  # such as a change of leader
                 job.fail("cluster maintenance failed and will be retried", error, severe=not is_routine)
+
+    async def _is_damaged(self, key: str) -> bool:
+        """Return False if an entry has failed to decrypt only because a restore or a rotation has changed the keys."""
+        with contextlib.suppress(CaveauError):
+            return await self._require_barrier().check_entry(key)
+        return True
 
     # Events from the engine
 

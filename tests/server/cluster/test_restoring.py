@@ -1,9 +1,14 @@
 """A snapshot restored on the leader is replicated to all nodes."""
 
 import asyncio
+from functools import partial
 from pathlib import Path
 
+import aiohttp
 import pytest
+from caveau.server.snapshots.restore_report import RestoreReport
+from caveau.tests.server.interleaving import run_after
+from caveau.tests.simulation.servers import three_servers
 from caveau.tests.support.waiting import eventually
 
 from .members import cluster
@@ -32,3 +37,20 @@ async def test_followers_apply_the_restore(tmp_path: Path) -> None:
         await leader.store.commit({"k": b"later"})
         await eventually(lambda: all(node.store.driver.table.get("k") == b"later" for node in nodes))
         await asyncio.to_thread((tmp_path / "state").unlink)
+
+
+async def test_the_switch_to_the_data_of_another_cluster_does_not_look_like_damage(tmp_path, monkeypatch):
+    async def transfer(node, method, path, snapshot=None):
+        url, headers = f"{node.url}/v1/sys/storage/raft/{path}", {"X-Vault-Token": node.token}
+        async with aiohttp.request(method, url, headers=headers, data=snapshot, raise_for_status=True) as response:
+            return await response.read()
+
+    async with three_servers(tmp_path / "other", names="a") as other:
+        snapshot = await transfer(other.nodes["a"], "GET", "snapshot")
+    async with three_servers(tmp_path / "own", names="a") as servers:
+        node, reported = servers.nodes["a"], []
+        monkeypatch.setattr(node.problems, "report", lambda *problem, **_: reported.append(problem))
+        run_after(monkeypatch, RestoreReport, "hold", partial(asyncio.sleep, 3))  # before the keys are reloaded
+        await transfer(node, "POST", "snapshot-force", snapshot)
+        assert not node.is_unsealed
+        assert reported == []
