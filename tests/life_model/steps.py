@@ -284,7 +284,7 @@ async def restore(world, position=0):
         response = await _upload(world, file, "snapshot")
         world.require(not rules.undoes_lockdown(before, restored), "a restore has undone a lockdown without -force")
     except InvalidRequest as error:
-        has_reason = before.cluster != restored.cluster or before.lockdowns != restored.lockdowns
+        has_reason = any(getattr(before, name) != getattr(restored, name) for name in ("cluster", "lockdowns", "share"))
         world.require(has_reason or world.setup["seal"] == "shamir", "an ordinary restore needs -force", error)
         response = await _upload(world, file, "snapshot-force")
     if before.cluster != restored.cluster:

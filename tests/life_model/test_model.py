@@ -37,6 +37,9 @@ LIVES = {
     "a restore brings back old shares": [
         {"storage": "raft", "seal": "shamir"}, "write", schedule("nas"), "rotate_root_key", "rekey", "restore",
     ],
+    "a restore brings back an old recovery key": [
+        {"storage": "file", "seal": "transit"}, "write", schedule("nas"), "rekey", "restore",
+    ],
     "a share hangs": [
         {"storage": "file", "seal": "static"},
         schedule("nas"), schedule("s3"), "hang", {"do": "wait", "days": 3}, "restart", "respond", DAY,
