@@ -1,4 +1,4 @@
-"""Secrets and certificates that the previous release has written become problems when they are about to expire."""
+"""Secrets and certificates that an earlier release has written become problems when they are about to expire."""
 
 import os
 import signal
@@ -9,7 +9,7 @@ import requests
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer
 from caveau.tests.support.installation import RAFT, Installation
 from caveau.tests.support.peers import free_port
-from caveau.tests.support.released import V0_10, command, python
+from caveau.tests.support.released import NEWEST, V0_10, command, python
 from caveau.tests.support.snapshot_schedules import upload
 from caveau.tests.support.waiting import until
 
@@ -55,7 +55,7 @@ def test_a_rolling_upgrade_a_failover_and_a_restore_miss_nothing(tmp_path: Path)
         return "pki/cert/" + reply.body["data"]["serial_number"].replace(":", "-")
 
     with (
-        Installation(tmp_path / "old", RAFT, program=command(V0_10)).running() as old,
+        Installation(tmp_path / "old", RAFT, program=command(NEWEST)).running() as old,
         Installation(tmp_path / "new", RAFT, old.server.token).running(join=old) as new,
     ):
         peers = "sys/storage/raft/configuration"
